@@ -22,7 +22,7 @@ use prost::Message;
 
 const TUNNELS: u16 = 2_000;
 const SESSIONS_PER_TUNNEL: u16 = 50;
-const ROUND: Duration = Duration::from_secs(3);
+const MEASUREMENT_DURATION: Duration = Duration::from_secs(3);
 
 fn main() -> Result<(), Box<dyn Error>> {
     measure_table()?;
@@ -41,7 +41,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 /// Measures throughput for the most common change: a tunnel receives a HELLO and queues no reply.
 fn measure_log(folder: &Path, outstanding: usize) -> Result<(), Box<dyn Error>> {
     let (mut replica, _) = Replica::open(ReplicaConfig::single(NodeId::new(1), 1), DiskLog::open(folder)?)?;
-    replica.propose(0, take().into())?;
+    replica.propose(0, take_all_groups().into())?;
     for index in 0..TUNNELS {
         replica.propose(0, create(tunnel_id(index)).into())?;
     }
@@ -51,7 +51,7 @@ fn measure_log(folder: &Path, outstanding: usize) -> Result<(), Box<dyn Error>> 
     let mut revisions = vec![1u64; usize::from(TUNNELS)];
     let (mut next, mut judged, mut slowest) = (0, 0u64, Duration::ZERO);
     let begin = Instant::now();
-    while begin.elapsed() < ROUND {
+    while begin.elapsed() < MEASUREMENT_DURATION {
         let round = Instant::now();
         for _ in 0..outstanding {
             revisions[next] += 1;
@@ -80,14 +80,14 @@ fn measure_log(folder: &Path, outstanding: usize) -> Result<(), Box<dyn Error>> 
 }
 
 fn measure_table() -> Result<(), Box<dyn Error>> {
-    let before = resident_octets()?;
-    let mut filled = Filled::default();
-    filled.apply(take().into());
+    let before = resident_bytes()?;
+    let mut filled = TableFiller::default();
+    filled.apply(take_all_groups().into());
     for tunnel in 0..TUNNELS {
         filled.fill_tunnel(tunnel);
     }
     let table = filled.table;
-    let octets = resident_octets()? - before;
+    let octets = resident_bytes()? - before;
     let sessions = table.session_count();
     println!(
         "{sessions} sessions in {TUNNELS} tunnels: {} octets each, all told",
@@ -111,13 +111,13 @@ fn measure_table() -> Result<(), Box<dyn Error>> {
 
 /// Fills a table, with one command per log entry.
 #[derive(Default)]
-struct Filled {
+struct TableFiller {
     table: Table,
     index: u64,
     accounting: u64,
 }
 
-impl Filled {
+impl TableFiller {
     /// Applies a command after encoding and decoding it, so that its buffers have the same spare capacity as
     /// one read from the log. Accounting records are acknowledged, to keep them out of the memory per
     /// session.
@@ -177,7 +177,7 @@ impl Filled {
     }
 }
 
-fn resident_octets() -> Result<usize, Box<dyn Error>> {
+fn resident_bytes() -> Result<usize, Box<dyn Error>> {
     let status = std::fs::read_to_string("/proc/self/status")?;
     let line = status
         .lines()
@@ -191,7 +191,7 @@ fn tunnel_id(index: u16) -> u32 {
     u32::from(index) + 1
 }
 
-fn take() -> Take {
+fn take_all_groups() -> Take {
     Take {
         groups: (0..256).collect(),
         node: 1,

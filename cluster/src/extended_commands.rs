@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn the_timers_are_command_12() {
+    fn set_timers_is_encoded_as_field_12() {
         let bytes = [0x62, 6, 0x10, 0xac, 2, 0x18, 0xc8, 1];
         let command = ExtendedCommand::from(Timers::default());
         assert_eq!(command.encode_to_vec(), bytes);
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn the_public_probes_have_the_encoding_of_the_private_ones() {
+    fn public_and_private_probe_types_have_the_same_encoding() {
         macro_rules! encoded {
             ($module:ident $(, $later:ident)*) => {{
                 let standing = Some($module::Standing {

@@ -25,21 +25,21 @@ pub struct Overflow<T>(pub T);
 #[derive(Debug)]
 pub struct HoldQueue<T> {
     /// Sorted by tunnel ID and then by arrival, so the items of a tunnel or group form one range.
-    items: BTreeMap<Place, Held<T>>,
+    items: BTreeMap<ItemKey, HeldItem<T>>,
     /// Keyed by arrival number. All items have the same timeout, so this is also deadline order.
     deadlines: BTreeMap<u64, (Duration, TunnelId)>,
     arrivals: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Place {
+struct ItemKey {
     /// A `u16` instead of a `TunnelId`, so that the range of group 0 can start at 0.
     tunnel: u16,
     arrival: u64,
 }
 
 #[derive(Debug)]
-struct Held<T> {
+struct HeldItem<T> {
     tunnel: TunnelId,
     epoch: Epoch,
     item: T,
@@ -68,17 +68,17 @@ impl<T> HoldQueue<T> {
         epoch: Epoch,
         item: T,
     ) -> Result<(), Overflow<T>> {
-        let of_tunnel = self.items.range(places(tunnel.get(), tunnel.get())).count();
+        let of_tunnel = self.items.range(key_range(tunnel.get(), tunnel.get())).count();
         if of_tunnel >= HELD_PER_TUNNEL_MAX || self.items.len() >= HELD_MAX {
             return Err(Overflow(item));
         }
         let arrival = self.arrivals;
         self.arrivals += 1;
-        let place = Place {
+        let place = ItemKey {
             tunnel: tunnel.get(),
             arrival,
         };
-        self.items.insert(place, Held { tunnel, epoch, item });
+        self.items.insert(place, HeldItem { tunnel, epoch, item });
         let deadline = now + Duration::from_millis(HELD_MS);
         self.deadlines.insert(arrival, (deadline, tunnel));
         Ok(())
@@ -88,9 +88,9 @@ impl<T> HoldQueue<T> {
     /// then by arrival. Items that wait for a later epoch stay queued.
     pub fn release(&mut self, group: Group, epoch: Epoch) -> Vec<(TunnelId, T)> {
         let first = u16::from(group.get()) << 8;
-        let due: Vec<Place> = self
+        let due: Vec<ItemKey> = self
             .items
-            .range(places(first, first | 0xff))
+            .range(key_range(first, first | 0xff))
             .filter(|(_, held)| held.epoch <= epoch)
             .map(|(place, _)| *place)
             .collect();
@@ -99,11 +99,11 @@ impl<T> HoldQueue<T> {
 
     /// Removes and returns the expired items, oldest first.
     pub fn expire(&mut self, now: Duration) -> Vec<(TunnelId, T)> {
-        let due: Vec<Place> = self
+        let due: Vec<ItemKey> = self
             .deadlines
             .iter()
             .take_while(|(_, (deadline, _))| *deadline <= now)
-            .map(|(arrival, (_, tunnel))| Place {
+            .map(|(arrival, (_, tunnel))| ItemKey {
                 tunnel: tunnel.get(),
                 arrival: *arrival,
             })
@@ -126,19 +126,19 @@ impl<T> HoldQueue<T> {
         self.items.is_empty()
     }
 
-    fn take(&mut self, place: Place) -> Option<(TunnelId, T)> {
+    fn take(&mut self, place: ItemKey) -> Option<(TunnelId, T)> {
         self.deadlines.remove(&place.arrival);
         self.items.remove(&place).map(|held| (held.tunnel, held.item))
     }
 }
 
 /// Returns the key range that covers all items of the tunnels `first..=last`.
-fn places(first: u16, last: u16) -> RangeInclusive<Place> {
-    let from = Place {
+fn key_range(first: u16, last: u16) -> RangeInclusive<ItemKey> {
+    let from = ItemKey {
         tunnel: first,
         arrival: 0,
     };
-    let to = Place {
+    let to = ItemKey {
         tunnel: last,
         arrival: u64::MAX,
     };

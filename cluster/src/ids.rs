@@ -201,9 +201,9 @@ impl SessionRow {
         let Some(ppp) = &mut self.ppp else {
             return;
         };
-        fit(&mut ppp.addresses);
-        fit(&mut ppp.routes);
-        fit(&mut ppp.classes);
+        reallocate_exact(&mut ppp.addresses);
+        reallocate_exact(&mut ppp.routes);
+        reallocate_exact(&mut ppp.classes);
         ppp.shrink_protocols();
     }
 
@@ -218,7 +218,7 @@ impl SessionRow {
 
 /// Frees the spare capacity of a vector. Unlike `shrink_to_fit`, this also works with an allocator that keeps
 /// a block unless it shrinks by more than half.
-pub(crate) fn fit<T>(items: &mut Vec<T>) {
+pub(crate) fn reallocate_exact<T>(items: &mut Vec<T>) {
     if items.capacity() > items.len() {
         let mut exact = Vec::with_capacity(items.len());
         exact.append(items);

@@ -132,17 +132,17 @@ mod tests {
     use crate::NodeId;
     use crate::limits::{WAY_BACK_LOOKS, WAY_LOST_LOOKS};
     use crate::liveness::Members;
-    use crate::testing::Bench;
+    use crate::testing::TableFixture;
 
     #[test]
-    fn a_group_and_its_first_life_are_plain_integers() {
-        let group = Bench::new().table.group(7);
+    fn legacy_group_and_generation_are_plain_integers() {
+        let group = TableFixture::new().table.group(7);
         assert_eq!((group.owner, group.epoch, group.incarnation), (1, 1, 1));
         assert_eq!(first_life(group.epoch), 1 << 32);
     }
 
     #[test]
-    fn a_node_in_doubt_is_unfit_and_one_without_routes_is_also_wayless() {
+    fn legacy_queries_report_uncertain_and_lost_reachability() {
         let me = NodeId::new(1);
         let mut liveness = Liveness::new(me, 1, Members::voting([me]), Duration::ZERO);
         for (lost, in_doubt) in [(false, false), (false, true), (true, true)] {
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn routes_are_doubted_then_lost_then_back() {
+    fn reachability_goes_from_uncertain_to_lost_to_restored() {
         let mut way = way::Way::default();
         let mut after = |looks, found| {
             for _ in 0..looks {

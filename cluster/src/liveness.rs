@@ -88,10 +88,10 @@ pub use failover::{Judgement, Reassign};
 pub use health::{Health, Monitor, Report, without_sick};
 pub use members::Members;
 
-use self::adaptive_timeout::Tuning;
-use self::degraded::Aside;
-use self::failover::{Circumstances, Takeover};
-use self::follower_lease::Support;
+use self::adaptive_timeout::TimerTuning;
+use self::degraded::LeaderStepDown;
+use self::failover::{FailoverContext, FailoverPlanner};
+use self::follower_lease::FollowerLease;
 use self::isolation::Isolation;
 use self::peer::{Peer, State};
 use crate::datagrams::Datagram;
@@ -173,17 +173,17 @@ pub struct Liveness {
     inherited: u64,
     /// On the leader: the number of pending proposals to reassign its own groups.
     replacing_self: u32,
-    support: Support,
-    takeover: Takeover,
+    support: FollowerLease,
+    takeover: FailoverPlanner,
     ways: Ways,
     /// This node's disk is full.
     full: bool,
     unfit_members: BTreeSet<NodeId>,
     health: Health,
-    aside: Aside,
+    aside: LeaderStepDown,
     isolation: Isolation,
     timers: Timers,
-    tuning: Tuning,
+    tuning: TimerTuning,
     /// Recent probes with their sending times. An acknowledgement that takes longer than the failure timeout
     /// only measures the round trip.
     rounds: VecDeque<(u64, Duration)>,
@@ -208,15 +208,15 @@ impl Liveness {
             view: View::default(),
             inherited: 0,
             replacing_self: 0,
-            support: Support::new(now),
-            takeover: Takeover::default(),
+            support: FollowerLease::new(now),
+            takeover: FailoverPlanner::default(),
             ways: Ways::default(),
             full: false,
             unfit_members: BTreeSet::new(),
             health: Health::Well,
             timers: Timers::default(),
-            tuning: Tuning::default(),
-            aside: Aside::default(),
+            tuning: TimerTuning::default(),
+            aside: LeaderStepDown::default(),
             isolation: Isolation::new(now),
             rounds: VecDeque::new(),
             next_sequence: 1,
@@ -231,33 +231,33 @@ impl Liveness {
 
     /// Updates the membership. New members get [`START_GRACE_MS`] to answer.
     pub fn set_members(&mut self, now: Duration, members: Members) {
-        self.wake(now);
+        self.compensate_for_local_stall(now);
         let mut all = members.all();
         all.remove(&self.me);
         self.removed
             .retain(|node, over| *over > now && !all.contains(node));
         for (node, peer) in self.peers.extract_if(.., |node, _| !all.contains(node)) {
-            self.isolation.depart(now, node, peer.applied());
-            self.removed.insert(node, peer.lease_over(self.timers));
+            self.isolation.record_removed_member(now, node, peer.applied());
+            self.removed.insert(node, peer.lease_expiry(self.timers));
         }
         for node in all {
             self.peers.entry(node).or_insert_with(|| Peer::new(now));
         }
-        self.isolation.return_of(&members.all());
+        self.isolation.forget_rejoined_members(&members.all());
         self.members = members;
     }
 
     /// Updates the Raft state. Call this immediately when the leader or term changes, and before the next
     /// probe round when another field changes.
     pub fn set_view(&mut self, now: Duration, view: View) {
-        self.wake(now);
+        self.compensate_for_local_stall(now);
         if view.term < self.view.term {
             return;
         }
         if (view.term, view.leader) != (self.view.term, self.view.leader) {
             self.support.change_view(now, self.view.leader == self.me);
-            self.takeover = Takeover::default();
-            self.aside = Aside::default();
+            self.takeover = FailoverPlanner::default();
+            self.aside = LeaderStepDown::default();
             self.isolation.change_view(now);
             self.inherited = view.last;
             self.replacing_self = 0;
@@ -266,7 +266,7 @@ impl Liveness {
                 .for_each(|peer| peer.change_view(view.last));
         }
         self.view = view;
-        self.isolation.advance(view.applied);
+        self.isolation.record_applied(view.applied);
     }
 
     /// Sets this node's reachability, which it reports in its probes and acknowledgements.
@@ -289,7 +289,7 @@ impl Liveness {
     /// # Errors
     /// The datagram is invalid, and is dropped without effect.
     pub fn handle_message(&mut self, now: Duration, from: NodeId, octets: &[u8]) -> Result<(), ProbeError> {
-        self.wake(now);
+        self.compensate_for_local_stall(now);
         if octets.len() > PROBE_OCTETS_MAX {
             return Err(ProbeError::TooLong(octets.len()));
         }
@@ -306,9 +306,13 @@ impl Liveness {
     /// Marks a member as down because its process has exited: its connection was closed, and a new one was
     /// refused (ECONNREFUSED).
     pub fn handle_closed(&mut self, now: Duration, node: NodeId) {
-        self.wake(now);
+        self.compensate_for_local_stall(now);
         let floor = self.next_sequence;
-        if self.peers.get_mut(&node).is_some_and(|peer| peer.close(floor)) {
+        if self
+            .peers
+            .get_mut(&node)
+            .is_some_and(|peer| peer.record_process_exit(floor))
+        {
             self.outputs.push_back(Output::Down(node));
         }
     }
@@ -316,15 +320,15 @@ impl Liveness {
     /// Sends the next probes and marks members that have timed out as down. Does nothing before
     /// [`Self::poll_timeout`].
     pub fn handle_timeout(&mut self, now: Duration) {
-        self.wake(now);
+        self.compensate_for_local_stall(now);
         if now < self.next_round {
             return;
         }
-        self.follow_self(now);
-        self.look_at_horizon(now);
-        self.probe(now);
+        self.mark_leader_in_sync(now);
+        self.update_horizon(now);
+        self.send_probes(now);
         for (node, peer) in &mut self.peers {
-            if peer.check(now, self.timers) {
+            if peer.check_timeout(now, self.timers) {
                 self.outputs.push_back(Output::Down(*node));
             }
         }
@@ -346,15 +350,15 @@ impl Liveness {
     /// that need no commit. The time is in the past if the node has no lease. `None` means no expiry, in a
     /// cluster of one.
     pub fn fresh_until(&self) -> Option<Duration> {
-        if self.members.is_alone(self.me) {
+        if self.members.is_sole_voter(self.me) {
             return None;
         }
-        if !self.leads() {
+        if !self.is_leader() {
             return Some(self.support.lease_until);
         }
-        match self.takeover.is_leaving(self.me) || self.replacing_self > 0 {
+        match self.takeover.is_losing_groups(self.me) || self.replacing_self > 0 {
             true => Some(Duration::ZERO),
-            false => Some(self.own_lease()),
+            false => Some(self.leader_lease_expiry()),
         }
     }
 
@@ -380,7 +384,7 @@ impl Liveness {
         let alive = self.peers.iter().filter(|(_, peer)| peer.state == State::Alive);
         let others = alive.map(|(node, peer)| (*node, peer.ways));
         let mut all = others.chain(std::iter::once((self.me, self.ways))).collect();
-        ways::compare(&mut all);
+        ways::mark_unchecked_as_uncertain(&mut all);
         all
     }
 
@@ -395,13 +399,13 @@ impl Liveness {
     /// Returns the member states on which the leader may base a failover. Returns `None` if this node is not
     /// the leader, is not sure that it still is, or if leases from an earlier leader may still be valid.
     pub fn judgement(&self, now: Duration) -> Option<Judgement> {
-        let fresh = self.members.is_alone(self.me) || now < self.own_lease();
+        let fresh = self.members.is_sole_voter(self.me) || now < self.leader_lease_expiry();
         let past = |node| match node == self.me {
             true => Some(self.support.of_others),
             false => self.peers.get(&node)?.other_support,
         };
-        let settled = self.members.behind(past)? + self.timers.lease_wait();
-        if !self.leads() || !fresh || now < settled {
+        let settled = self.members.quorum_upper_bound(past)? + self.timers.lease_wait();
+        if !self.is_leader() || !fresh || now < settled {
             return None;
         }
         let unheard = self.peers.iter().filter(|(_, peer)| peer.state == State::Unheard);
@@ -435,12 +439,14 @@ impl Liveness {
         let Some(judgement) = self.judgement(now) else {
             return Vec::new();
         };
-        let circumstances = Circumstances {
+        let circumstances = FailoverContext {
             witnesses,
             health: &self.health(),
             timers: self.timers,
         };
-        let due = self.takeover.due(now, &judgement, groups, circumstances);
+        let due = self
+            .takeover
+            .due_reassignments(now, &judgement, groups, circumstances);
         for reassign in &due {
             self.replacing_self += u32::from(reassign.from == self.me);
             if let Some(peer) = self.peers.get_mut(&reassign.from) {
@@ -457,11 +463,11 @@ impl Liveness {
         self.takeover.handle_verdict(from);
         self.replacing_self = self.replacing_self.saturating_sub(u32::from(from == self.me));
         if let Some(peer) = self.peers.get_mut(&from) {
-            peer.settle(applied.max(self.view.last));
+            peer.finish_reassignment(applied.max(self.view.last));
         }
     }
 
-    fn leads(&self) -> bool {
+    fn is_leader(&self) -> bool {
         self.view.leader == self.me
     }
 }

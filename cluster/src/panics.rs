@@ -161,7 +161,7 @@ impl fmt::Display for Position {
 }
 
 #[derive(Default)]
-struct Trail {
+struct PanicContext {
     position: Position,
     /// The commands of the last entry, each with the number of its first effect.
     commands: Vec<(usize, Position)>,
@@ -169,7 +169,7 @@ struct Trail {
 }
 
 std::thread_local! {
-    static TRAIL: RefCell<Trail> = RefCell::default();
+    static TRAIL: RefCell<PanicContext> = RefCell::default();
 }
 
 /// The name of a command, and its tunnel.

@@ -59,7 +59,7 @@ pub use recover::{Others, RecoverError, Survivor};
 pub use repair::{Repair, RepairError};
 pub use version::VersionCeiling;
 
-use self::batcher::Queue;
+use self::batcher::CommandQueue;
 use self::compaction::Compaction;
 use self::proposing::InFlight;
 use self::raft_group::RaftGroup;
@@ -199,7 +199,7 @@ pub struct Replica {
     table: Table,
     consensus: Box<dyn Consensus>,
     /// Commands waiting to be proposed. Those without a token come from the replica itself.
-    batcher: Queue<Option<u64>>,
+    batcher: CommandQueue<Option<u64>>,
     /// Proposed batches that await their result, oldest first. Only the newest can delay the next batch.
     unjudged: VecDeque<InFlight>,
     sequence: u64,
@@ -226,11 +226,11 @@ pub struct Replica {
 pub fn sender(message: &[u8]) -> Option<NodeId> {
     /// The `from` field of an `Envelope` (peer.proto), without the payload.
     #[derive(prost::Message)]
-    struct Head {
+    struct EnvelopeSender {
         #[prost(uint64, tag = "1")]
         from: u64,
     }
-    let head = <Head as prost::Message>::decode(message).ok()?;
+    let head = <EnvelopeSender as prost::Message>::decode(message).ok()?;
     Some(NodeId::new(head.from))
 }
 
@@ -268,7 +268,7 @@ impl Replica {
             config,
             table,
             consensus: Box::new(consensus),
-            batcher: Queue::default(),
+            batcher: CommandQueue::default(),
             unjudged: VecDeque::new(),
             sequence: 0,
             unapplied: committed.into(),
@@ -317,7 +317,7 @@ impl Replica {
     /// since 1970.
     pub fn tick(&mut self, now: Duration, unix: Duration) -> Result<(), ReplicaError> {
         self.tick_consensus();
-        self.forget_vanished();
+        self.expire_lost_batches();
         self.compaction.tick();
         self.advance_time(now, unix);
         self.ticks = self.ticks.wrapping_add(1);
@@ -395,7 +395,7 @@ impl Replica {
         if self.consensus.wants_image() {
             self.consensus.offer_image(self.table.image());
         }
-        self.keep_snapshots()
+        self.poll_snapshots()
     }
 
     /// Returns whether there is nothing to propose, apply or output before the next input.
@@ -559,20 +559,20 @@ impl Replica {
         let Some(last) = self.ticked else {
             // Unapplied entries may contain later ticks.
             if self.is_caught_up() {
-                self.tell_time(now, unix, 0, self.missed_ms(unix));
+                self.propose_tick(now, unix, 0, self.leaderless_ms(unix));
                 self.raise_version();
             }
             return;
         };
         let passed = u64::try_from(now.saturating_sub(last).as_millis()).unwrap_or(u64::MAX);
         if passed >= TABLE_TIME_STEP_MS {
-            self.tell_time(now, unix, passed, 0);
+            self.propose_tick(now, unix, passed, 0);
         }
     }
 
     /// Returns how long the cluster had no leader, by the wall clock. With several voters, a short gap is
     /// ignored, because clock skew can be as large as the duration of an election.
-    fn missed_ms(&self, unix: Duration) -> u64 {
+    fn leaderless_ms(&self, unix: Duration) -> u64 {
         let missed_s = match self.table.unix_s() {
             0 => 0,
             last_s => unix.as_secs().saturating_sub(last_s),
@@ -581,7 +581,7 @@ impl Replica {
         if counts { missed_s * 1_000 } else { 0 }
     }
 
-    fn tell_time(&mut self, now: Duration, unix: Duration, passed_ms: u64, missed_ms: u64) {
+    fn propose_tick(&mut self, now: Duration, unix: Duration, passed_ms: u64, missed_ms: u64) {
         let tick = Tick {
             now_ms: self.table.now_ms().saturating_add(passed_ms),
             unix_s: unix.as_secs(),
@@ -593,7 +593,7 @@ impl Replica {
         }
     }
 
-    fn keep_snapshots(&mut self) -> Result<(), ReplicaError> {
+    fn poll_snapshots(&mut self) -> Result<(), ReplicaError> {
         let finished = self.consensus.log_mut().finish_snapshot()?;
         if let Some(result) = &finished {
             self.compaction.snapshot_ended(result.is_ok());

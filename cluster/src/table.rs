@@ -101,7 +101,7 @@ pub struct Table {
     resting: BTreeMap<TunnelId, u64>,
     outbox: accounting_outbox::Outbox,
     /// The address index. Except for released addresses, it is derived from the rows.
-    spans: address_index::Spans,
+    spans: address_index::AddressIndex,
     /// Index of the half-open tunnels, derived from the rows.
     half_open: BTreeMap<PeerKey, TunnelId>,
     /// Derived from the rows.
@@ -131,7 +131,7 @@ impl Table {
             tunnels: BTreeMap::new(),
             resting: BTreeMap::new(),
             outbox: accounting_outbox::Outbox::default(),
-            spans: address_index::Spans::default(),
+            spans: address_index::AddressIndex::default(),
             half_open: BTreeMap::new(),
             session_count: 0,
         }
@@ -253,7 +253,7 @@ impl Table {
     pub fn resting_tunnels(&self) -> impl Iterator<Item = (TunnelId, u64)> + '_ {
         self.resting
             .iter()
-            .map(|(id, since_ms)| (*id, apply::rested_from(*since_ms)))
+            .map(|(id, since_ms)| (*id, apply::id_hold_down_end(*since_ms)))
     }
 
     /// Returns the number of tunnels, including closed ones (tombstones).
@@ -294,7 +294,11 @@ impl Table {
         self.spans.releases().filter_map(|release| {
             let single = release.span.first == release.span.last;
             let address = release.span.to_prefix().ip().filter(|_| single)?;
-            Some((address, release.rest_left_ms(self.now_ms), release.user.clone()))
+            Some((
+                address,
+                release.hold_down_left_ms(self.now_ms),
+                release.user.clone(),
+            ))
         })
     }
 
@@ -307,7 +311,7 @@ impl Table {
         prefixes.map(|release| {
             (
                 release.span.to_prefix(),
-                release.rest_left_ms(self.now_ms),
+                release.hold_down_left_ms(self.now_ms),
                 release.user.clone(),
             )
         })

@@ -18,7 +18,7 @@ pub(crate) const IPCP: u32 = 0x8021;
 
 /// A table under test, with its last log index and the effects of the last command.
 #[derive(Clone)]
-pub(crate) struct Bench {
+pub(crate) struct TableFixture {
     pub(crate) table: Table,
     pub(crate) effects: Vec<Effect>,
     pub(crate) index: u64,
@@ -34,7 +34,7 @@ pub(crate) fn by_node<const N: usize>(pairs: [(u64, u64); N]) -> BTreeMap<NodeId
     pairs.map(|(node, has)| (NodeId::new(node), has)).into()
 }
 
-impl Bench {
+impl TableFixture {
     /// Creates a table in which node 1 owns all groups.
     pub(crate) fn new() -> Self {
         let mut bench = Self {
@@ -55,7 +55,7 @@ impl Bench {
     }
 
     pub(crate) fn establish(&mut self, id: u16) {
-        let mut change = self.next(id);
+        let mut change = self.next_change(id);
         change.update = Some(crate::commands::TunnelUpdate {
             state: Some(TunnelState::Established as i32),
             ..Default::default()
@@ -82,7 +82,7 @@ impl Bench {
     }
 
     /// Returns an empty change with the tunnel's current generation and next revision.
-    pub(crate) fn next(&self, tunnel: u16) -> ChangeTunnel {
+    pub(crate) fn next_change(&self, tunnel: u16) -> ChangeTunnel {
         let id = TunnelId::new(tunnel).expect("not zero");
         let row = self.table.tunnel(id).expect("a tunnel").row();
         ChangeTunnel {
@@ -116,7 +116,7 @@ impl Bench {
                 }
                 .into(),
             ],
-            ..self.next(tunnel)
+            ..self.next_change(tunnel)
         };
         self.run(change)
     }
@@ -129,13 +129,13 @@ impl Bench {
         };
         let change = ChangeTunnel {
             sessions: vec![remove.into()],
-            ..self.next(tunnel)
+            ..self.next_change(tunnel)
         };
         self.run(change)
     }
 
     /// Advances table time in steps of one second.
-    pub(crate) fn pass(&mut self, seconds: u64) {
+    pub(crate) fn advance_seconds(&mut self, seconds: u64) {
         for _ in 0..seconds {
             let now_ms = self.table.now_ms() + 1_000;
             self.run(Tick {

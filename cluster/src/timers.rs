@@ -94,12 +94,12 @@ impl Timers {
     }
 
     /// Returns how long before a member's timeout the leader stops renewing its lease.
-    pub(crate) const fn doubt(self) -> Duration {
+    pub(crate) const fn lease_renewal_cutoff(self) -> Duration {
         self.scaled(LEASE_DOUBT_MS)
     }
 
     /// Returns the timeout for a member that answers probes but applies no entries.
-    pub(crate) const fn stall(self) -> Duration {
+    pub(crate) const fn apply_timeout(self) -> Duration {
         self.scaled(STALL_MS)
     }
 

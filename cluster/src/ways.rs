@@ -59,7 +59,7 @@ impl Way {
         !matches!(self, Self::Unknown | Self::Unsaid)
     }
 
-    fn said(self) -> WaySaid {
+    fn to_reported(self) -> WaySaid {
         match self {
             Self::Unknown => WaySaid::Unknown,
             Self::Unsaid => WaySaid::Nothing,
@@ -71,7 +71,7 @@ impl Way {
     }
 
     /// Converts the value in a probe. Returns `None` if the sender does not report it.
-    fn of(said: WaySaid) -> Option<Self> {
+    fn from_reported(said: WaySaid) -> Option<Self> {
         Some(match said {
             WaySaid::Nothing => return None,
             WaySaid::Unknown => Self::Unknown,
@@ -128,30 +128,30 @@ impl Ways {
 
     /// Writes the reachability into a probe's status, including the flags for older releases that track only
     /// the LACs.
-    pub(crate) fn say(self, standing: &mut Standing) {
+    pub(crate) fn write_to_status(self, standing: &mut Standing) {
         standing.wayless = self.perhaps() < Extent::Whole;
         standing.way_in_doubt = self.surely() < Extent::Whole;
-        standing.set_lacs(self.lacs.said());
-        standing.set_core(self.core.said());
+        standing.set_lacs(self.lacs.to_reported());
+        standing.set_core(self.core.to_reported());
     }
 
     /// Reads another member's reachability from its probe's status.
-    pub(crate) fn heard(standing: &Standing) -> Self {
+    pub(crate) fn from_status(standing: &Standing) -> Self {
         let of_old = match (standing.wayless, standing.way_in_doubt) {
             (true, _) => Way::Lost,
             (false, true) => Way::InDoubt,
             (false, false) => Way::Unsaid,
         };
         Self {
-            lacs: Way::of(standing.lacs()).unwrap_or(of_old),
-            core: Way::of(standing.core()).unwrap_or(Way::Unsaid),
+            lacs: Way::from_reported(standing.lacs()).unwrap_or(of_old),
+            core: Way::from_reported(standing.core()).unwrap_or(Way::Unsaid),
         }
     }
 }
 
 /// Marks a node's reachability as uncertain if it has no destinations to check while other nodes do. Such a
 /// node has not polled its routes yet, for example because it is new and has just received the table.
-pub(crate) fn compare(all: &mut BTreeMap<NodeId, Ways>) {
+pub(crate) fn mark_unchecked_as_uncertain(all: &mut BTreeMap<NodeId, Ways>) {
     let sides: [fn(&mut Ways) -> &mut Way; 2] = [|ways| &mut ways.lacs, |ways| &mut ways.core];
     for side in sides {
         if all.values_mut().any(|ways| side(ways).is_known()) {
@@ -176,12 +176,12 @@ mod tests {
     const ALL: [Way; 5] = [Way::Unknown, Way::There, Way::InDoubt, Way::Lost, Way::Returning];
 
     #[test]
-    fn who_has_not_looked_yet_is_not_counted_on_where_others_have() {
+    fn unknown_reachability_is_uncertain_if_other_nodes_have_results() {
         let of = |lacs, core| Ways { lacs, core };
         let by_node =
             |ways: [Ways; 3]| -> BTreeMap<NodeId, Ways> { (1..).map(NodeId::new).zip(ways).collect() };
         let mut all = by_node([of(Way::Lost, Way::Unknown), Ways::default(), Ways::UNSAID]);
-        compare(&mut all);
+        mark_unchecked_as_uncertain(&mut all);
         let expected = [
             of(Way::Lost, Way::Unknown),
             of(Way::InDoubt, Way::Unknown),
@@ -191,12 +191,12 @@ mod tests {
     }
 
     #[test]
-    fn what_is_said_is_heard_and_an_older_program_hears_enough() {
+    fn reachability_round_trips_and_sets_the_legacy_flags() {
         for lacs in ALL {
             for core in ALL {
                 let (ways, mut standing) = (Ways { lacs, core }, Standing::default());
-                ways.say(&mut standing);
-                assert_eq!(Ways::heard(&standing), ways);
+                ways.write_to_status(&mut standing);
+                assert_eq!(Ways::from_status(&standing), ways);
                 assert_eq!(standing.wayless, lacs == Way::Lost || core == Way::Lost);
                 assert_eq!(standing.way_in_doubt, !lacs.is_sure() || !core.is_sure());
             }
@@ -204,14 +204,14 @@ mod tests {
     }
 
     #[test]
-    fn an_older_program_speaks_of_the_lacs_alone() {
+    fn older_release_reports_only_lac_reachability() {
         let heard = |wayless, way_in_doubt| {
             let old = Standing {
                 wayless,
                 way_in_doubt,
                 ..Standing::default()
             };
-            Ways::heard(&old)
+            Ways::from_status(&old)
         };
         let lacs = |lacs| Ways {
             lacs,
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn who_cannot_answer_lacs_is_worse_off_than_who_has_no_core() {
+    fn no_route_to_lacs_ranks_below_no_route_to_core() {
         let of = |lacs, core| Ways { lacs, core };
         assert_eq!(of(Way::Lost, Way::There).perhaps(), Extent::Nothing);
         assert_eq!(of(Way::There, Way::Lost).perhaps(), Extent::Part);

@@ -10,15 +10,17 @@ use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_m
 use etherparse::PacketBuilder;
 use holdfast_dataplane::downlink::{self, HEADROOM};
 use holdfast_dataplane::sequence::SendSequence;
-use holdfast_dataplane::uplink::{self, Policy, Uplink};
-use holdfast_dataplane::{ForwardingTable, Magics, SessionEntry, SessionShared, TableUpdate, TunnelEntry};
+use holdfast_dataplane::uplink::{self, ShardPolicy, UplinkAction};
+use holdfast_dataplane::{
+    ForwardingTable, MagicNumbers, SessionEntry, SessionShared, TableUpdate, TunnelEntry,
+};
 use holdfast_protocol::header::DataHeader;
 use holdfast_protocol::{SessionId, TunnelId};
 
 const SESSIONS_PER_TUNNEL: u32 = 100;
 /// A prime that divides no table size, so that stepping by it visits every session once.
 const STRIDE: u32 = 104_729;
-const POLICY: Policy = Policy {
+const POLICY: ShardPolicy = ShardPolicy {
     shard: 0,
     shards: 1,
     own_address: Ipv4Addr::new(10, 255, 255, 254),
@@ -73,7 +75,7 @@ fn table(sessions: u32) -> ForwardingTable {
             mppe: None,
             filters: 0,
             limits: holdfast_dataplane::rate::Limits::default(),
-            magics: Magics { local: 7, peer: 9 },
+            magics: MagicNumbers { local: 7, peer: 9 },
             shared: Arc::new(SessionShared::new(1, SendSequence::default())),
         }));
     }
@@ -125,7 +127,7 @@ fn decap(criterion: &mut Criterion) {
         group.bench_function(BenchmarkId::from_parameter(length), |b| {
             b.iter(|| {
                 let verdict = uplink::classify(&mut table, &POLICY, lac(), black_box(&mut datagram), 7);
-                assert!(matches!(verdict, Uplink::Packet { .. }));
+                assert!(matches!(verdict, UplinkAction::Packet { .. }));
             });
         });
     }

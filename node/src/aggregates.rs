@@ -11,19 +11,23 @@ use std::time::Duration;
 
 use holdfast_protocol::SessionIds;
 
-pub use self::control_thread::{Thread, start};
+pub use self::control_thread::{ControlThread, start};
 use holdfast_config::Config;
-use holdfast_runtime::table::Common;
+use holdfast_runtime::table::RuntimeHandles;
 use holdfast_runtime::table::indexes::aggregates::is_policed;
 use holdfast_runtime::table::indexes::directory::Directory;
 
+// Names of earlier releases.
+#[doc(hidden)]
+pub use self::ControlThread as Thread;
+
 /// How often to check whether the configuration has been reloaded.
-const LOOK: Duration = Duration::from_millis(100);
+const RELOAD_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The table's thread regroups this many sessions at a time, so that its other work does not wait long.
-const BATCH: usize = 500;
+const REGROUP_BATCH_SIZE: usize = 500;
 
 /// Reassigns sessions to aggregates after each configuration reload. Never returns, so spawn it as a task.
-pub async fn regroup_after_reloads(common: Common) {
+pub async fn regroup_after_reloads(common: RuntimeHandles) {
     // The first iteration covers a reload that happened before this task started.
     let mut followed: Option<Arc<Config>> = None;
     loop {
@@ -37,19 +41,19 @@ pub async fn regroup_after_reloads(common: Common) {
         if is_same || regroup(&common, config.clone()).await.is_some() {
             followed = Some(config);
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(RELOAD_POLL_INTERVAL).await;
     }
 }
 
 /// Applies `config` to the sessions that it affects. Returns `None` if the table's thread was too busy.
-async fn regroup(common: &Common, config: Arc<Config>) -> Option<()> {
+async fn regroup(common: &RuntimeHandles, config: Arc<Config>) -> Option<()> {
     // Barrier: after this request, the table's thread no longer uses an older configuration.
     common.table.ask(|_| ()).await?;
     let directory = common.directory.clone();
-    let moved = tokio::task::spawn_blocking(move || misplaced(&directory, &config))
+    let moved = tokio::task::spawn_blocking(move || sessions_to_regroup(&directory, &config))
         .await
         .ok()?;
-    for batch in moved.chunks(BATCH) {
+    for batch in moved.chunks(REGROUP_BATCH_SIZE) {
         common.table.regroup(batch.to_vec()).then_some(())?;
         common.table.ask(|_| ()).await?;
     }
@@ -57,7 +61,7 @@ async fn regroup(common: &Common, config: Arc<Config>) -> Option<()> {
 }
 
 /// Returns the sessions whose aggregates, weight, rate mode or probing differ from what `config` specifies.
-fn misplaced(directory: &Directory, config: &Config) -> Vec<SessionIds> {
+fn sessions_to_regroup(directory: &Directory, config: &Config) -> Vec<SessionIds> {
     let mut lacs = HashMap::new();
     directory.for_each_tunnel(|tunnel, facts| _ = lacs.insert(tunnel, facts.profile.clone()));
     // Matching takes too long to be done while a part of the directory is locked.

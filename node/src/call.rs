@@ -31,14 +31,20 @@ pub use failure::{Failure, Reason};
 pub use icmp::{EchoReply, echo_request, parse_echo_reply};
 pub use state_machine::{Call, Output};
 
+// Names of earlier releases.
+#[doc(hidden)]
+pub use self::{
+    CallOptions as Plan, CompletedStep as Done, ECHOES_PER_TARGET as ECHOES, StepOutcome as Achievement,
+};
+
 /// The maximum number of addresses that one call pings.
 pub const MAX_TARGETS: usize = 16;
 /// The number of echo requests sent to each target.
-pub const ECHOES: u16 = 3;
+pub const ECHOES_PER_TARGET: u16 = 3;
 
 /// The parameters of a test call: identity, credentials and ping targets.
 #[derive(Clone, Debug)]
-pub struct Plan {
+pub struct CallOptions {
     /// The LAC's Host Name; not empty.
     pub host_name: Vec<u8>,
     /// The tunnel secret. If it is set, both sides must authenticate with it.
@@ -50,7 +56,7 @@ pub struct Plan {
     /// Request an outgoing call to this number, instead of an incoming call.
     pub outgoing: Option<Vec<u8>>,
     /// Set if L2TPv3 is offered.
-    pub v3: Option<holdfast_lns::rows::v3::Dialling>,
+    pub v3: Option<holdfast_lns::rows::v3::DialSettings>,
     /// The addresses to ping, at most [`MAX_TARGETS`]. If empty, the call pings the LNS's own address inside
     /// the session.
     pub targets: Vec<Ipv4Addr>,
@@ -72,14 +78,14 @@ pub enum Step {
 
 /// A completed step and its duration.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Done {
-    pub what: Achievement,
+pub struct CompletedStep {
+    pub what: StepOutcome,
     pub took: Duration,
 }
 
 /// The result of a completed step.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Achievement {
+pub enum StepOutcome {
     /// The tunnel is established. `lns` is the peer's Host Name, which can contain arbitrary bytes.
     Tunnel { lns: Vec<u8>, is_v3: bool },
     /// The session is established. The IDs are those that the LNS assigned and shows to its operator.
@@ -93,7 +99,7 @@ pub enum Achievement {
     },
     /// IPv6 is up too, with this link-local address on our side.
     Ipv6(Ipv6Addr),
-    /// Pinging one target has finished. `answered` can be less than [`ECHOES`].
+    /// Pinging one target has finished. `answered` can be less than [`ECHOES_PER_TARGET`].
     Ping {
         target: Ipv4Addr,
         answered: u16,

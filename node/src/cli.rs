@@ -37,10 +37,10 @@ use holdfast_service::human;
 use holdfast_telemetry::names;
 
 /// The exit codes for errors. See [`CliError::exit_code`].
-const FAILURE: u8 = 1;
-const MISTAKE: u8 = 2;
+const EXIT_FAILURE: u8 = 1;
+const EXIT_USAGE: u8 = 2;
 
-const NO_COMMAND: &str = "\
+const GETTING_STARTED_HELP: &str = "\
 Try Holdfast without a configuration file:
   holdfast run --dev
 
@@ -51,7 +51,7 @@ Create a configuration file, edit it, check it, and start the daemon:
 
 /// Holdfast is a high-availability L2TP Network Server (LNS): sessions survive restarts and node failures
 #[derive(Debug, Parser)]
-#[command(name = "holdfast", version, after_help = NO_COMMAND)]
+#[command(name = "holdfast", version, after_help = GETTING_STARTED_HELP)]
 struct Cli {
     #[command(subcommand)]
     command: Option<Command>,
@@ -174,7 +174,7 @@ enum Command {
     /// List, search and sort sessions
     Sessions {
         #[command(flatten)]
-        which: sessions::Which,
+        which: sessions::SessionListArgs,
         #[command(flatten)]
         node: NodeArgs,
         #[command(flatten)]
@@ -266,7 +266,7 @@ enum Command {
         user: Option<String>,
         /// With --lac, disconnect sessions at this rate, such as 600/min or 5000/h; at most 50/s
         #[arg(long, value_name = "RATE", default_value = "20/s", requires = "lac")]
-        rate: holdfast_service::disconnect::Rate,
+        rate: holdfast_service::disconnect::DisconnectRate,
         #[command(flatten)]
         node: NodeArgs,
         /// Print JSON
@@ -295,7 +295,7 @@ enum Command {
         #[arg(long, conflicts_with = "disconnect")]
         in_turn: bool,
         #[command(flatten)]
-        patience: cluster::restart_lock::Patience,
+        patience: cluster::restart_lock::WaitTimeoutArgs,
         #[command(flatten)]
         node: NodeArgs,
         /// Print JSON
@@ -401,8 +401,8 @@ impl CliError {
     fn exit_code(&self) -> ExitCode {
         match self {
             Self::OutputClosed => ExitCode::SUCCESS,
-            Self::Configuration(_) | Self::Usage(_) => MISTAKE.into(),
-            Self::Output(_) | Self::Client(_) | Self::Failure(_) => FAILURE.into(),
+            Self::Configuration(_) | Self::Usage(_) => EXIT_USAGE.into(),
+            Self::Output(_) | Self::Client(_) | Self::Failure(_) => EXIT_FAILURE.into(),
         }
     }
 }
@@ -509,7 +509,7 @@ pub fn main(commit: &str) -> ExitCode {
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) => report(&error),
+        Err(error) => report_error(&error),
     }
 }
 
@@ -522,20 +522,20 @@ fn name_argument() -> impl TypedValueParser<Value = String> {
 }
 
 /// Loads a configuration file and the files that it refers to.
-fn load(file: &Path) -> Result<Config, LoadError> {
-    Config::load(file, credentials::examine)
+fn load_config(file: &Path) -> Result<Config, LoadError> {
+    Config::load(file, credentials::validate)
 }
 
 /// Prints the error to standard error, and returns the exit code.
-fn report(error: &CliError) -> ExitCode {
+fn report_error(error: &CliError) -> ExitCode {
     match error {
         CliError::OutputClosed => {}
         CliError::Configuration(LoadError::Mistakes(mistakes)) => {
-            output::complain(error);
+            output::print_stderr(error);
             let count = human::count(mistakes.len() as u64, "error");
-            output::complain(format_args!("holdfast: {count} in the configuration"));
+            output::print_stderr(format_args!("holdfast: {count} in the configuration"));
         }
-        error => output::complain(format_args!("holdfast: {error}")),
+        error => output::print_stderr(format_args!("holdfast: {error}")),
     }
     error.exit_code()
 }

@@ -1,4 +1,4 @@
-//! The `holdfast` program: the command line, the management interfaces, and the assembly of a node from the crates
+//! The `holdfast` program: the command line, the test client, and the assembly of a node from the crates
 //! under `node`. ARCHITECTURE.md describes each part.
 //!
 //! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
@@ -9,4 +9,5 @@ pub mod call;
 pub mod cli;
 pub mod server;
 
+#[doc(hidden)]
 pub use aliases::*;

@@ -28,26 +28,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_config::Config;
-use holdfast_control::actors::context::Shared;
-use holdfast_io::anycast::Leash;
+use holdfast_control::actors::context::NodeHandles;
+use holdfast_io::anycast::ParentConnection;
 use holdfast_io::process::host;
 use holdfast_management::api;
 use holdfast_monitoring::history;
-use holdfast_monitoring::watchers::config_files::Seen;
+use holdfast_monitoring::watchers::config_files::FileWatcher;
 use holdfast_monitoring::watchers::health::HealthMonitor;
-use holdfast_monitoring::watchers::reachability::Device;
+use holdfast_monitoring::watchers::reachability::TunState;
 use holdfast_monitoring::watchers::{
     certificate, disk_space, fitness, frozen, ipsec, path_mtu, reachability, readiness, removed_members,
     version_check,
 };
-use holdfast_operator::cluster::member_rpc::AllMembers;
+use holdfast_operator::cluster::member_rpc::MemberRpc;
 use holdfast_operator::cluster::{auto_membership, handover, leader_commands, rolling_restart, witness_role};
 use holdfast_operator::commands::coa;
 use holdfast_operator::queries::{local_diagnosis, trace};
-use holdfast_operator::recovery::last_activity::LastHeard;
+use holdfast_operator::recovery::last_activity::LastActivity;
 use holdfast_operator::recovery::promotion;
-use holdfast_operator::{NodeBackend, Stop, Watched, service_manager};
-use holdfast_runtime::accounting::{self, Routed, Servers};
+use holdfast_operator::{NodeBackend, NodeHealth, StopReason, service_manager};
+use holdfast_runtime::accounting::{self, DirectClient, RoutingClient};
 use holdfast_telemetry::logging::LogControl;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
@@ -66,9 +66,9 @@ pub fn run(
     config: Config,
     source: ConfigSource,
     log: LogControl,
-    leash: Option<Leash>,
+    leash: Option<ParentConnection>,
 ) -> Result<ExitCode, StartError> {
-    host::keep_files_private();
+    host::set_private_umask();
     let system = actix::System::new();
     system.block_on(async move {
         // Install the handlers before the node becomes visible from outside, because a stop signal may follow
@@ -77,8 +77,8 @@ pub fn run(
         let (stop, stops) = mpsc::channel(4);
         let is_member = config.cluster.is_some();
         let file = source.file.clone().filter(|_| config.node.reload_on_change);
-        let files = own_files(file.as_deref(), &config);
-        let mut seen = Seen::now(files.clone());
+        let files = files_to_watch(file.as_deref(), &config);
+        let mut seen = FileWatcher::now(files.clone());
         let changed = seen.until_changed(|| files.clone());
         let mut node = tokio::select! {
             node = Node::start(config, stop.clone(), leash) => node?,
@@ -89,7 +89,7 @@ pub fn run(
                                 node can be restarted with the new configuration");
                 return Ok(ExitCode::FAILURE);
             }
-            never = startup_status::hold_up_nobody(is_member) => match never {},
+            never = startup_status::unblock_service_manager(is_member) => match never {},
         };
         let front = node.front.clone();
         let (shared, process) = (node.shared.clone(), node.process.clone());
@@ -106,33 +106,33 @@ pub fn run(
             tokio::spawn(async move { api::serve(&front.listener, backend, metrics).await })
         };
         let hand_overs = tokio::spawn(handover::serve(shared.clone()));
-        let servers = Servers::new(shared.config.clone(), shared.radius.clone());
-        let courier = Routed::new(shared.common.clone(), servers);
-        let accounting = tokio::spawn(accounting::keep(
+        let servers = DirectClient::new(shared.config.clone(), shared.radius.clone());
+        let courier = RoutingClient::new(shared.common.clone(), servers);
+        let accounting = tokio::spawn(accounting::deliver_records(
             shared.common.clone(),
             process.checkpoint.clone(),
             Arc::new(courier),
         ));
         shared.radius.sign_on(&process.pulses);
         let health = HealthMonitor::start(process.sources(&shared), node.presence.clone())?;
-        let mut watchers = watch(&node);
-        watchers.push(tokio::spawn(end_freeze(process.sources(&shared), stop.clone())));
+        let mut watchers = spawn_background_tasks(&node);
+        watchers.push(tokio::spawn(stop_when_freeze_ends(process.sources(&shared), stop.clone())));
         watchers.extend(node.protecting.take());
         watchers.extend(coa::start(&shared, std::mem::take(&mut node.coa)));
-        let all_members = AllMembers::start(backend.for_frequent_requests());
+        let all_members = MemberRpc::start(backend.for_frequent_requests());
         watchers.push(tokio::spawn(all_members.clone().keep_reporting()));
-        watchers.push(tokio::spawn(holdfast_operator::commands::netmasks::keep(all_members.clone())));
-        watchers.push(tokio::spawn(holdfast_operator::cluster::finalization::keep(
+        watchers.push(tokio::spawn(holdfast_operator::commands::netmasks::sync_shared_networks(all_members.clone())));
+        watchers.push(tokio::spawn(holdfast_operator::cluster::finalization::run_countdown(
             all_members.clone(),
         )));
         if let Some(web) = &front.web {
             web.hand_over(all_members);
         }
-        let watched = Arc::new(Watched::new(shared.clone(), process.clone()));
+        let watched = Arc::new(NodeHealth::new(shared.clone(), process.clone()));
         front.hand_over(watched.clone());
-        let telling = tokio::spawn(service_manager::keep(watched));
-        holdfast_io::process::service_manager::started();
-        let why = wait(&backend, &mut signals, stops, &shared, (file, seen)).await;
+        let telling = tokio::spawn(service_manager::report_periodically(watched));
+        holdfast_io::process::service_manager::notify_ready();
+        let why = wait_for_stop(&backend, &mut signals, stops, &shared, (file, seen)).await;
         watchers.iter().for_each(JoinHandle::abort);
         drop(health);
         let code = node.stop(why).await;
@@ -145,7 +145,7 @@ pub fn run(
 }
 
 /// Starts the background tasks, which run until the node stops.
-fn watch(node: &Node) -> Vec<JoinHandle<()>> {
+fn spawn_background_tasks(node: &Node) -> Vec<JoinHandle<()>> {
     let (shared, process) = (&node.shared, &node.process);
     if let Some(text) = process.unsupervised() {
         tracing::warn!(target: LOG_TARGET, "{text}");
@@ -153,48 +153,48 @@ fn watch(node: &Node) -> Vec<JoinHandle<()>> {
     let common = || shared.common.clone();
     let folder = shared.config.load().node.data_dir.clone();
     let device = match (process.has_tun, shared.engine.gate.carries) {
-        (true, _) => Device::Open,
-        (false, false) => Device::Missing,
-        (false, true) => Device::None,
+        (true, _) => TunState::Open,
+        (false, false) => TunState::Missing,
+        (false, true) => TunState::None,
     };
     vec![
         tokio::spawn(leader_commands::serve(shared.clone())),
-        tokio::spawn(rolling_restart::come_back(shared.clone())),
-        tokio::spawn(witness_role::follow(shared.clone())),
+        tokio::spawn(rolling_restart::take_share_after_restart(shared.clone())),
+        tokio::spawn(witness_role::follow_role_changes(shared.clone())),
         tokio::spawn(local_diagnosis::serve(shared.clone())),
         tokio::spawn(local_diagnosis::sample_drops(shared.clone())),
         tokio::spawn(trace::serve(shared.clone())),
         tokio::spawn(trace::serve_packets(shared.clone())),
-        tokio::spawn(history::look(common())),
-        tokio::spawn(auto_membership::keep(shared.clone())),
-        tokio::spawn(removed_members::keep(common())),
-        tokio::spawn(certificate::keep(shared.config.clone())),
+        tokio::spawn(history::prune_periodically(common())),
+        tokio::spawn(auto_membership::reconcile_membership(shared.clone())),
+        tokio::spawn(removed_members::run(common())),
+        tokio::spawn(certificate::run(shared.config.clone())),
         tokio::spawn(process.checkpoint.clone().keep()),
-        tokio::spawn(fitness::keep(shared.clone())),
-        tokio::spawn(fitness::share_settings(common())),
-        tokio::spawn(handover::leave_while_unfit(shared.clone())),
-        tokio::spawn(reachability::keep(common(), process.outlook.clone(), device)),
-        tokio::spawn(readiness::keep(process.sources(shared))),
-        tokio::spawn(handover::failback::keep(shared.clone(), process.pulses.clone())),
-        tokio::spawn(path_mtu::keep(common())),
+        tokio::spawn(fitness::run(shared.clone())),
+        tokio::spawn(fitness::send_config_digests(common())),
+        tokio::spawn(handover::hand_over_while_unfit(shared.clone())),
+        tokio::spawn(reachability::run(common(), process.outlook.clone(), device)),
+        tokio::spawn(readiness::log_problems(process.sources(shared))),
+        tokio::spawn(handover::failback::run(shared.clone(), process.pulses.clone())),
+        tokio::spawn(path_mtu::run(common())),
         tokio::spawn(crate::aggregates::regroup_after_reloads(common())),
-        tokio::spawn(holdfast_monitoring::watchers::trunks::keep(common())),
+        tokio::spawn(holdfast_monitoring::watchers::trunks::run(common())),
         tokio::spawn(holdfast_operator::cluster::trunks::report(shared.clone())),
         tokio::spawn(holdfast_operator::cluster::trunks::hand_over(shared.clone())),
-        tokio::spawn(ipsec::keep(shared.clone())),
-        tokio::spawn(disk_space::keep(
+        tokio::spawn(ipsec::run(shared.clone())),
+        tokio::spawn(disk_space::run(
             process.space.clone(),
             folder,
             shared.metrics.clone(),
         )),
-        tokio::spawn(version_check::look(common())),
+        tokio::spawn(version_check::check_after_startup(common())),
     ]
 }
 
-async fn end_freeze(sources: readiness::Sources, stop: mpsc::Sender<Stop>) {
-    if let Some(why) = frozen::keep(sources).await {
+async fn stop_when_freeze_ends(sources: readiness::ReadinessSources, stop: mpsc::Sender<StopReason>) {
+    if let Some(why) = frozen::run_until_exit(sources).await {
         // A node that is already stopping needs no second reason.
-        let _ = stop.send(Stop::Broken(why)).await;
+        let _ = stop.send(StopReason::Broken(why)).await;
     }
 }
 
@@ -225,21 +225,21 @@ impl Signals {
 }
 
 /// Handles signals and configuration reloads until the node must stop, and returns the reason.
-async fn wait(
+async fn wait_for_stop(
     backend: &NodeBackend,
     signals: &mut Signals,
-    mut stops: mpsc::Receiver<Stop>,
-    shared: &Shared,
-    (file, mut seen): (Option<PathBuf>, Seen),
-) -> Stop {
+    mut stops: mpsc::Receiver<StopReason>,
+    shared: &NodeHandles,
+    (file, mut seen): (Option<PathBuf>, FileWatcher),
+) -> StopReason {
     loop {
-        let changed = seen.until_changed(|| own_files(file.as_deref(), &shared.config.load()));
+        let changed = seen.until_changed(|| files_to_watch(file.as_deref(), &shared.config.load()));
         tokio::select! {
-            _ = signals.terminate.recv() => return Stop::Keep,
-            _ = signals.interrupt.recv() => return Stop::Keep,
+            _ = signals.terminate.recv() => return StopReason::Keep,
+            _ = signals.interrupt.recv() => return StopReason::Keep,
             () = promotion::restart_due() => {
-                LastHeard::save(&shared.config.load().node.data_dir, &shared.directory);
-                return Stop::Keep;
+                LastActivity::save(&shared.config.load().node.data_dir, &shared.directory);
+                return StopReason::Keep;
             }
             () = changed => {
                 if backend.reload_now().await.is_err() {
@@ -250,14 +250,14 @@ async fn wait(
                 // The reload logs its own result.
                 let _ = backend.reload_on_request().await;
             }
-            stop = stops.recv() => return stop.unwrap_or(Stop::Keep),
+            stop = stops.recv() => return stop.unwrap_or(StopReason::Keep),
         }
     }
 }
 
 /// Returns the files to watch for changes: the configuration file and the files that it refers to. Returns
 /// none if `file` is `None`.
-fn own_files(file: Option<&Path>, config: &Config) -> Vec<PathBuf> {
+fn files_to_watch(file: Option<&Path>, config: &Config) -> Vec<PathBuf> {
     let with_named = |file| std::iter::once(file).chain(config.files());
     file.into_iter()
         .flat_map(with_named)
@@ -266,4 +266,4 @@ fn own_files(file: Option<&Path>, config: &Config) -> Vec<PathBuf> {
 }
 
 /// How long a stopping node waits for its sessions to disconnect before it exits anyway.
-const DISCONNECT_PATIENCE: Duration = Duration::from_secs(40);
+const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(40);

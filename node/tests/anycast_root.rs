@@ -17,8 +17,8 @@ use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::Pid;
 
 /// The timeout of every wait, long enough for a slow machine under load.
-const PATIENCE: Duration = Duration::from_secs(30);
-const STEP: Duration = Duration::from_millis(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 const TUN: &str = "hfa0";
 
@@ -90,10 +90,10 @@ fn text(output: &Output) -> String {
 
 #[track_caller]
 fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     while !holds() {
         assert!(Instant::now() < deadline, "waited in vain: {what}");
-        sleep(STEP);
+        sleep(POLL_INTERVAL);
     }
 }
 
@@ -144,7 +144,7 @@ impl Node {
     }
 
     fn wait(&mut self) -> ExitStatus {
-        self.parent.wait(PATIENCE).expect("the parent process ends")
+        self.parent.wait(WAIT_TIMEOUT).expect("the parent process ends")
     }
 }
 
@@ -155,7 +155,7 @@ fn announced(namespace: &Namespace) -> bool {
 }
 
 /// Returns whether a process exists and is not a zombie.
-fn lives(process: Pid) -> bool {
+fn is_running(process: Pid) -> bool {
     fs::read_to_string(format!("/proc/{process}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
 }
 
@@ -186,9 +186,9 @@ fn a_stopped_server_loses_its_link_and_restores_it_when_it_resumes() {
 }
 
 /// A thread that ptrace has stopped while all other threads run. It resumes on drop.
-struct Held(Pid);
+struct StoppedThread(Pid);
 
-impl Held {
+impl StoppedThread {
     /// Stops the thread of `process` whose name starts with `name`.
     fn new(process: Pid, name: &str) -> Self {
         let tasks = fs::read_dir(format!("/proc/{process}/task")).expect("it lives");
@@ -206,7 +206,7 @@ impl Held {
     }
 }
 
-impl Drop for Held {
+impl Drop for StoppedThread {
     fn drop(&mut self) {
         let _ = ptrace::detach(self.0, None);
     }
@@ -219,10 +219,10 @@ fn a_hung_packet_thread_loses_the_link_and_an_idle_one_does_not() {
     let namespace = Namespace::new();
     let node = Node::start(&namespace, "");
     for _ in 0..100 {
-        sleep(STEP);
+        sleep(POLL_INTERVAL);
         assert!(namespace.link_is_up(), "idle");
     }
-    let held = Held::new(node.child(), "packets-0");
+    let held = StoppedThread::new(node.child(), "packets-0");
     wait_until("the link is down", || !namespace.link_is_up());
     drop(held);
     wait_until("the link is up and announced", || {
@@ -237,10 +237,10 @@ fn a_hung_control_thread_makes_the_node_the_last_resort() {
     let node = Node::start(&namespace, "");
     let is_last_resort = || namespace.shows("route show table 1701 192.0.2.1", "metric 200");
     for _ in 0..100 {
-        sleep(STEP);
+        sleep(POLL_INTERVAL);
         assert!(!is_last_resort(), "idle");
     }
-    let held = Held::new(node.child(), "actix-rt|system");
+    let held = StoppedThread::new(node.child(), "actix-rt|system");
     wait_until("the routes are those of last resort", is_last_resort);
     assert!(namespace.link_is_up() && announced(&namespace));
     drop(held);
@@ -251,7 +251,7 @@ fn a_hung_control_thread_makes_the_node_the_last_resort() {
 
 #[test]
 #[ignore = "needs root: run by the test command"]
-fn a_parent_that_was_stopped_does_no_harm() {
+fn suspending_the_parent_process_does_not_withdraw_routes() {
     let namespace = Namespace::new();
     let node = Node::start(&namespace, "");
     kill(node.parent(), Signal::SIGSTOP).expect("it lives");
@@ -261,7 +261,7 @@ fn a_parent_that_was_stopped_does_no_harm() {
     kill(node.parent(), Signal::SIGCONT).expect("it lives");
     sleep(Duration::from_secs(1));
     assert!(namespace.link_is_up() && announced(&namespace));
-    assert!(lives(node.child()));
+    assert!(is_running(node.child()));
 }
 
 #[test]
@@ -272,13 +272,13 @@ fn a_server_dies_with_its_parent() {
     let child = node.child();
     kill(node.parent(), Signal::SIGKILL).expect("it lives");
     node.wait();
-    wait_until("the child is gone", || !lives(child));
+    wait_until("the child is gone", || !is_running(child));
     wait_until("its device is gone", || !namespace.has_device());
 }
 
 #[test]
 #[ignore = "needs root: run by the test command"]
-fn the_parent_ends_with_its_server_and_its_code() {
+fn parent_process_exits_with_the_servers_exit_code() {
     let namespace = Namespace::new();
     let mut node = Node::start(&namespace, "");
     kill(node.child(), Signal::SIGKILL).expect("it lives");
@@ -326,12 +326,12 @@ impl Bird {
         let _process = Process::spawn(&mut command).expect("bird2 is installed");
         let bird = Self { _process, socket };
         wait_until("BIRD answers", || {
-            bird.ask("show status").contains("up and running")
+            bird.birdc("show status").contains("up and running")
         });
         bird
     }
 
-    fn ask(&self, question: &str) -> String {
+    fn birdc(&self, question: &str) -> String {
         let output = Command::new("birdc")
             .arg("-s")
             .arg(&self.socket)
@@ -354,10 +354,10 @@ fn two_namespaces() -> (Namespace, Namespace) {
     (node, router)
 }
 
-const TO_THE_ROUTER: &str =
+const NODE_BGP_CONFIG: &str =
     "neighbours = [\"10.1.1.1\", \"fd00:1::1\"]\nrouter_id = \"10.0.0.1\"\nbfd_interval = \"100ms\"\n";
 
-const ROUTER: &str = "log stderr all;\nrouter id 10.0.0.254;\nprotocol device { scan time 10; }\n\
+const ROUTER_BIRD_CONFIG: &str = "log stderr all;\nrouter id 10.0.0.254;\nprotocol device { scan time 10; }\n\
     protocol bfd { interface \"*\" { interval 100 ms; multiplier 3; }; }\n\
     protocol bgp n4 { local as 65000; neighbor 10.1.1.2 as 65001; connect delay time 1; error wait time 1, 2; bfd on; \
     ipv4 { import all; export none; }; }\n\
@@ -376,13 +376,13 @@ fn bird_configuration(folder: &Path) -> String {
 
 #[test]
 #[ignore = "needs root: run by the test command"]
-fn a_router_hears_of_a_node_while_it_is_ready() {
+fn router_has_the_nodes_routes_only_while_it_is_ready() {
     let (namespace, router) = two_namespaces();
-    let mut node = Node::start(&namespace, TO_THE_ROUTER);
+    let mut node = Node::start(&namespace, NODE_BGP_CONFIG);
     let folder = node.folder.path();
     let beside = Bird::start(&namespace, folder, "node", &bird_configuration(folder));
-    let far = Bird::start(&router, folder, "router", ROUTER);
-    let heard = |net: &str| far.ask(&format!("show route {net}")).contains(net);
+    let far = Bird::start(&router, folder, "router", ROUTER_BIRD_CONFIG);
+    let heard = |net: &str| far.birdc(&format!("show route {net}")).contains(net);
     wait_until("the router hears of all", || {
         ["192.0.2.1/32", "100.64.0.0/16", "2001:db8::1/128"]
             .into_iter()
@@ -397,7 +397,7 @@ fn a_router_hears_of_a_node_while_it_is_ready() {
     wait_until("the slice", || heard("100.64.3.0/24"));
     namespace.ip("route del 100.64.3.0/24 table 1701 metric 100");
     wait_until("the slice is withdrawn", || !heard("100.64.3.0/24"));
-    let path = || far.ask("show route all 100.64.4.0/24");
+    let path = || far.birdc("show route all 100.64.4.0/24");
     namespace.ip(&format!(
         "route add 100.64.4.0/24 dev {TUN} table 1701 proto 171 metric 200"
     ));
@@ -430,7 +430,7 @@ fn a_router_hears_of_a_node_while_it_is_ready() {
     node.wait();
     wait_until("withdrawn by the kernel", all_gone);
     assert!(
-        beside.ask("show protocols").contains("holdfast_router1"),
+        beside.birdc("show protocols").contains("holdfast_router1"),
         "BIRD itself lives on"
     );
     wait_until("late packets go nowhere", || {

@@ -9,7 +9,7 @@ use std::process::{Command, Output, Stdio};
 use std::time::Instant;
 
 use holdfast_host::port::unused_port;
-use holdfast_host::process::{PATIENCE, Process};
+use holdfast_host::process::{Process, WAIT_TIMEOUT};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
@@ -43,7 +43,7 @@ impl Lns {
             folder,
             port,
         };
-        lns.until("it answers", |lns| lns.operator("status").is_some());
+        lns.wait_until("it answers", |lns| lns.query_json("status").is_some());
         lns
     }
 
@@ -73,7 +73,7 @@ impl Lns {
     }
 
     /// Runs an operator command, and returns its JSON output if it succeeds.
-    fn operator(&self, ask: &str) -> Option<Value> {
+    fn query_json(&self, ask: &str) -> Option<Value> {
         let output = command(&self.folder, &[ask, "--json", "--socket", "socket"]).output();
         let output = output.expect("the program runs");
         output
@@ -83,13 +83,13 @@ impl Lns {
     }
 
     fn has_no_sessions(&self) -> bool {
-        self.operator("sessions") == Some(Value::Array(Vec::new()))
+        self.query_json("sessions") == Some(Value::Array(Vec::new()))
     }
 
-    fn until(&self, what: &str, happens: impl Fn(&Self) -> bool) {
+    fn wait_until(&self, what: &str, happens: impl Fn(&Self) -> bool) {
         let started = Instant::now();
         while !happens(self) {
-            assert!(started.elapsed() < PATIENCE, "in vain: {what}");
+            assert!(started.elapsed() < WAIT_TIMEOUT, "in vain: {what}");
             std::thread::sleep(std::time::Duration::from_millis(20));
         }
     }
@@ -127,7 +127,7 @@ fn assert_fails(command: Command, expected: &[&str]) {
 }
 
 #[test]
-fn a_good_call_says_what_works_and_leaves_nothing_behind() {
+fn successful_call_reports_each_step_and_closes_its_tunnel() {
     let lns = Lns::dev();
     let (code, said, complaints) = run(lns.call(PASSWORD, "", &[]));
     assert_eq!((code, complaints.as_str()), (Some(0), ""), "{said}");
@@ -142,9 +142,9 @@ fn a_good_call_says_what_works_and_leaves_nothing_behind() {
     ] {
         assert!(said.contains(part), "{said}");
     }
-    lns.until("the session and the tunnel are over", |lns| {
+    lns.wait_until("the session and the tunnel are over", |lns| {
         // A closed tunnel stays listed for a while, in case its LAC retransmits.
-        let tunnels = lns.operator("tunnels").expect("tunnels");
+        let tunnels = lns.query_json("tunnels").expect("tunnels");
         let mut tunnels = tunnels.as_array().expect("a list").iter();
         lns.has_no_sessions() && tunnels.all(|tunnel| tunnel["state"] == "closed")
     });
@@ -160,7 +160,7 @@ fn a_good_call_says_what_works_and_leaves_nothing_behind() {
 }
 
 #[test]
-fn a_wrong_password_is_told_apart_and_never_shown() {
+fn wrong_password_is_diagnosed_and_never_printed() {
     let lns = Lns::dev();
     let expected = [
         "authentication failed: the LNS rejected the login",
@@ -177,7 +177,7 @@ fn a_wrong_password_is_told_apart_and_never_shown() {
 }
 
 #[test]
-fn a_tunnel_secret_must_be_the_right_one() {
+fn wrong_or_missing_tunnel_secret_fails_the_call() {
     let lns = Lns::with_secret();
     let (code, said, complaints) = run(lns.call(PASSWORD, "tunnel-secret", &[]));
     assert_eq!(code, Some(0), "{said}{complaints}");
@@ -191,7 +191,7 @@ fn a_tunnel_secret_must_be_the_right_one() {
 }
 
 #[test]
-fn a_call_that_is_stopped_hangs_up() {
+fn sigterm_hangs_up_the_call() {
     let lns = Lns::dev();
     let mut command = lns.call(PASSWORD, "", &["--ping", "198.51.100.1"]);
     let mut call = Process::start(command.stdout(Stdio::piped()).stderr(Stdio::piped()));
@@ -203,11 +203,11 @@ fn a_call_that_is_stopped_hangs_up() {
     let mut said = String::new();
     complaints.read_to_string(&mut said).expect("text");
     assert!(said.contains("ping failed: interrupted"), "{said}");
-    lns.until("the session is gone", Lns::has_no_sessions);
+    lns.wait_until("the session is gone", Lns::has_no_sessions);
 }
 
 #[test]
-fn nobody_listens() {
+fn call_to_a_closed_port_reports_that_nothing_is_listening() {
     let folder = tempfile::tempdir().expect("a folder");
     let lns = format!("127.0.0.1:{}", unused_port().expect("a free port"));
     let mut call = command(&folder, &["call", &lns, "--user", "demo"]);
@@ -217,7 +217,7 @@ fn nobody_listens() {
 }
 
 #[test]
-fn mistakes_in_the_command_line_end_with_2() {
+fn usage_errors_exit_with_code_2() {
     let folder = tempfile::tempdir().expect("a folder");
     let many = ["--ping", "198.51.100.1"].repeat(17);
     for (more, expected) in [

@@ -31,7 +31,7 @@ fn holdfast<S: AsRef<OsStr>>(folder: &Path, args: impl IntoIterator<Item = S>) -
 }
 
 /// Returns the warnings of `check`, except the one about the test machine's MTU.
-fn complaints(check: &Outcome) -> Vec<&str> {
+fn warnings(check: &Outcome) -> Vec<&str> {
     let of_network = |line: &&str| line.contains("the default route has an MTU of");
     check.err.lines().filter(|line| !of_network(line)).collect()
 }
@@ -42,12 +42,12 @@ fn command(folder: &Path) -> Command {
     command
 }
 
-fn folder() -> tempfile::TempDir {
+fn temp_dir() -> tempfile::TempDir {
     tempfile::tempdir().expect("a temporary folder")
 }
 
 /// Starts a mock control socket that answers one request with `lines`. The thread returns the request.
-fn answer(path: &Path, lines: Vec<String>) -> thread::JoinHandle<String> {
+fn mock_daemon(path: &Path, lines: Vec<String>) -> thread::JoinHandle<String> {
     let listener = UnixListener::bind(path).expect("bound");
     thread::spawn(move || {
         let (mut stream, _) = listener.accept().expect("a connection");
@@ -73,8 +73,8 @@ fn session(index: usize) -> String {
 }
 
 #[test]
-fn without_arguments_it_shows_the_way() {
-    let folder = folder();
+fn no_arguments_prints_how_to_get_started() {
+    let folder = temp_dir();
     let outcome = holdfast::<&str>(folder.path(), []);
     assert_eq!(outcome.code, Some(0));
     assert!(
@@ -88,15 +88,15 @@ fn without_arguments_it_shows_the_way() {
 }
 
 #[test]
-fn init_writes_a_file_that_is_right_and_never_overwrites() {
-    let folder = folder();
+fn init_writes_a_valid_file_and_never_overwrites() {
+    let folder = temp_dir();
     let file = folder.path().join("h.toml");
     assert_eq!(holdfast(folder.path(), ["init", "h.toml"]).code, Some(0));
     assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
     let text = fs::read_to_string(&file).unwrap();
     assert!(!text.contains('@'), "placeholders are filled in");
     let check = holdfast(folder.path(), ["check", "--config", "h.toml"]);
-    assert_eq!((check.code, complaints(&check)), (Some(0), vec![NO_DNS]));
+    assert_eq!((check.code, warnings(&check)), (Some(0), vec![NO_DNS]));
     assert!(check.out.contains("no errors"));
 
     let again = holdfast(folder.path(), ["init", "h.toml"]);
@@ -114,8 +114,8 @@ fn init_writes_a_file_that_is_right_and_never_overwrites() {
 
 // This test is long because each step uses the files of the previous step.
 #[test]
-fn cluster_init_makes_what_check_accepts_and_never_overwrites() {
-    let folder = folder();
+fn cluster_init_writes_valid_files_and_never_overwrites() {
+    let folder = temp_dir();
     let dir = folder.path().join("c");
     let install = folder.path().join("c").display().to_string();
     let args = |more: &[&'static str]| {
@@ -177,7 +177,7 @@ fn cluster_init_makes_what_check_accepts_and_never_overwrites() {
         let outcome = config(node, node);
         // The witness serves no subscribers.
         let expected = if node == 3 { vec![] } else { vec![NO_DNS] };
-        assert_eq!((outcome.code, complaints(&outcome)), (Some(0), expected));
+        assert_eq!((outcome.code, warnings(&outcome)), (Some(0), expected));
         assert!(outcome.out.contains("3 members"), "{}", outcome.out);
     }
     let outcome = config(2, 1);
@@ -198,8 +198,8 @@ fn cluster_init_makes_what_check_accepts_and_never_overwrites() {
 }
 
 #[test]
-fn check_names_every_mistake() {
-    let folder = folder();
+fn check_reports_every_configuration_error() {
+    let folder = temp_dir();
     fs::write(folder.path().join("h.toml"), "[ppp]\nmru = \"x\"\nmtv = 1\n").unwrap();
     let outcome = holdfast(folder.path(), ["check", "--config", "h.toml"]);
     assert_eq!((outcome.code, outcome.out.as_str()), (Some(2), ""));
@@ -229,8 +229,8 @@ fn check_names_every_mistake() {
 }
 
 #[test]
-fn mistakes_of_the_environment_name_the_variable() {
-    let folder = folder();
+fn error_in_an_environment_variable_names_the_variable() {
+    let folder = temp_dir();
     holdfast(folder.path(), ["init", "h.toml"]);
     let args = ["check", "--config", "h.toml"];
     let output = command(folder.path())
@@ -245,8 +245,8 @@ fn mistakes_of_the_environment_name_the_variable() {
 }
 
 #[test]
-fn a_file_that_others_can_read_is_pointed_out() {
-    let folder = folder();
+fn check_warns_about_a_world_readable_file() {
+    let folder = temp_dir();
     holdfast(folder.path(), ["init", "h.toml"]);
     fs::set_permissions(folder.path().join("h.toml"), fs::Permissions::from_mode(0o644)).unwrap();
     let outcome = holdfast(folder.path(), ["check", "--config", "h.toml"]);
@@ -255,8 +255,8 @@ fn a_file_that_others_can_read_is_pointed_out() {
 }
 
 #[test]
-fn mistakes_on_the_command_line() {
-    let folder = folder();
+fn usage_errors_exit_with_code_2() {
+    let folder = temp_dir();
     let cases: [(&[&str], &str); 7] = [
         (&["run", "--data", "/tmp"], "--dev"),
         (&["run", "--dev", "--config", "h.toml"], "cannot be used with"),
@@ -277,8 +277,8 @@ fn mistakes_on_the_command_line() {
 }
 
 #[test]
-fn another_lnss_configuration_becomes_ours() {
-    let folder = folder();
+fn import_converts_an_l2tpns_configuration() {
+    let folder = temp_dir();
     let old = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/import/samples/l2tpns/startup-config");
     let import = |output: &str| {
         let words = [OsStr::new("import"), OsStr::new("l2tpns"), old.as_os_str()];
@@ -315,8 +315,8 @@ fn another_lnss_configuration_becomes_ours() {
 }
 
 #[test]
-fn no_daemon() {
-    let folder = folder();
+fn commands_fail_with_a_hint_if_no_daemon_runs() {
+    let folder = temp_dir();
     for args in [
         &["status", "--dev"][..],
         &["sessions", "--dev"],
@@ -333,8 +333,8 @@ fn no_daemon() {
 }
 
 #[test]
-fn the_node_is_found() {
-    let folder = folder();
+fn control_socket_is_found_from_flags_or_the_environment() {
+    let folder = temp_dir();
     let data = folder.path().join(".local/share/holdfast-dev");
     fs::create_dir_all(&data).unwrap();
     let reply = || {
@@ -368,7 +368,7 @@ fn the_node_is_found() {
     for (socket, args, variable) in cases {
         let path = folder.path().join(socket);
         let _ = fs::remove_file(&path);
-        let server = answer(&path, reply());
+        let server = mock_daemon(&path, reply());
         let expected = (
             Some(0),
             "closing tunnel 256 and disconnecting 2 sessions\n".to_owned(),
@@ -380,10 +380,10 @@ fn the_node_is_found() {
 
 #[test]
 fn sessions_as_a_table_and_as_json() {
-    let folder = folder();
+    let folder = temp_dir();
     let lines = || vec![session(1), session(2), "{\"end\":{\"count\":2}}".to_owned()];
     let path = folder.path().join("h.sock");
-    let server = answer(&path, lines());
+    let server = mock_daemon(&path, lines());
     let table = holdfast(folder.path(), ["sessions", "--user", "ada", "--socket", "h.sock"]);
     assert_eq!(
         server.join().unwrap(),
@@ -399,7 +399,7 @@ fn sessions_as_a_table_and_as_json() {
     assert!(table.out.ends_with("2 sessions\n"), "{}", table.out);
 
     fs::remove_file(&path).unwrap();
-    let server = answer(&path, lines());
+    let server = mock_daemon(&path, lines());
     let json = holdfast(folder.path(), ["sessions", "--json", "--socket", "h.sock"]);
     server.join().unwrap();
     let value: serde_json::Value = serde_json::from_str(&json.out).expect("JSON");
@@ -410,11 +410,11 @@ fn sessions_as_a_table_and_as_json() {
 }
 
 #[test]
-fn output_that_is_closed_early_is_no_failure() {
-    let folder = folder();
+fn closed_stdout_pipe_is_not_an_error() {
+    let folder = temp_dir();
     let mut lines: Vec<String> = (1..=20_000).map(session).collect();
     lines.push("{\"end\":{\"count\":20000}}".to_owned());
-    let server = answer(&folder.path().join("h.sock"), lines);
+    let server = mock_daemon(&folder.path().join("h.sock"), lines);
     let mut child = command(folder.path())
         .args(["sessions", "--socket", "h.sock"])
         .stdout(Stdio::piped())
@@ -438,10 +438,10 @@ fn output_that_is_closed_early_is_no_failure() {
 }
 
 #[test]
-fn what_the_node_refuses_fails() {
-    let folder = folder();
+fn daemon_error_is_printed_and_exits_with_code_1() {
+    let folder = temp_dir();
     let error = "{\"error\":{\"code\":\"not_found\",\"message\":\"there is no session 256/9\"}}";
-    let server = answer(&folder.path().join("h.sock"), vec![error.to_owned()]);
+    let server = mock_daemon(&folder.path().join("h.sock"), vec![error.to_owned()]);
     let outcome = holdfast(folder.path(), ["disconnect", "256/9", "--socket", "h.sock"]);
     server.join().unwrap();
     assert_eq!(
@@ -451,13 +451,13 @@ fn what_the_node_refuses_fails() {
 }
 
 #[test]
-fn shutdown_waits_for_the_end() {
-    let folder = folder();
+fn shutdown_waits_until_the_daemon_has_stopped() {
+    let folder = temp_dir();
     let lines = vec![
         "{\"shutting_down\":{\"sessions\":3}}".to_owned(),
         "{\"end\":{\"count\":1}}".to_owned(),
     ];
-    let server = answer(&folder.path().join("h.sock"), lines);
+    let server = mock_daemon(&folder.path().join("h.sock"), lines);
     let outcome = holdfast(folder.path(), ["shutdown", "--socket", "h.sock"]);
     server.join().unwrap();
     assert_eq!(
@@ -476,7 +476,7 @@ fn version_names_the_release_and_the_commit() {
         String::from_utf8_lossy(&git.stdout).trim().to_owned()
     });
 
-    let outcome = holdfast(folder().path(), ["--version"]);
+    let outcome = holdfast(temp_dir().path(), ["--version"]);
 
     let expected = format!("holdfast {} (commit {commit})\n", env!("CARGO_PKG_VERSION"));
     assert_eq!(outcome.out.replace("-modified", ""), expected);

@@ -10,7 +10,7 @@ use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use holdfast_host::port::unused_port;
-use holdfast_host::process::{PATIENCE, Process};
+use holdfast_host::process::{Process, WAIT_TIMEOUT};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
@@ -18,12 +18,12 @@ use serde_json::Value;
 const STALL: Duration = Duration::from_secs(1);
 
 /// A directory with a configuration file, and an unused port.
-struct Site {
+struct TestNode {
     folder: tempfile::TempDir,
     port: u16,
 }
 
-impl Site {
+impl TestNode {
     fn new() -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let site = Self {
@@ -102,7 +102,7 @@ impl Site {
 fn until(what: &str, mut happens: impl FnMut() -> bool) {
     let started = Instant::now();
     while !happens() {
-        assert!(started.elapsed() < PATIENCE, "in vain: {what}");
+        assert!(started.elapsed() < WAIT_TIMEOUT, "in vain: {what}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }
@@ -113,7 +113,7 @@ fn text(octets: &[u8]) -> String {
 
 #[test]
 fn status_and_shutdown() {
-    let site = Site::new();
+    let site = TestNode::new();
     let daemon = site.start();
     let status = site.status();
     assert_eq!(status["listen"][0], format!("127.0.0.1:{}", site.port));
@@ -137,8 +137,8 @@ fn status_and_shutdown() {
 }
 
 #[test]
-fn reload_says_what_changed_and_survives_a_mistake() {
-    let site = Site::new();
+fn reload_reports_changes_and_survives_an_invalid_file() {
+    let site = TestNode::new();
     let daemon = site.start();
     site.configure(
         "h",
@@ -173,8 +173,8 @@ fn reload_says_what_changed_and_survives_a_mistake() {
 }
 
 #[test]
-fn the_log_shows_and_selects_the_released_target_of_another_crate() {
-    let site = Site::new();
+fn log_targets_keep_their_released_names_in_filters_and_output() {
+    let site = TestNode::new();
     site.configure(
         "h",
         "[log]\nlevel = \"off,holdfast::api=info\"\nformat = \"json\"\n",
@@ -195,7 +195,7 @@ fn the_log_shows_and_selects_the_released_target_of_another_crate() {
 
 #[test]
 fn a_pool_is_drained_grown_and_shrunk_by_reload_and_overlaps_are_refused() {
-    let site = Site::new();
+    let site = TestNode::new();
     let _daemon = site.start();
     let reload = |from: &str, to: &str| {
         let file = site.path("h.toml");
@@ -235,8 +235,8 @@ fn a_pool_is_drained_grown_and_shrunk_by_reload_and_overlaps_are_refused() {
 }
 
 #[test]
-fn a_second_daemon_is_told_why_it_cannot_start() {
-    let site = Site::new();
+fn second_daemon_reports_that_the_data_dir_or_port_is_in_use() {
+    let site = TestNode::new();
     let daemon = site.start();
     let same_data = site.holdfast(&["run", "--config", "h.toml"]);
     assert_eq!(same_data.status.code(), Some(1));
@@ -264,8 +264,8 @@ fn a_second_daemon_is_told_why_it_cannot_start() {
 }
 
 #[test]
-fn after_kill_9_it_starts_on_the_same_data_and_the_stale_socket() {
-    let site = Site::new();
+fn restart_after_sigkill_reuses_the_data_and_replaces_the_stale_socket() {
+    let site = TestNode::new();
     let daemon = site.start();
     assert_eq!(daemon.stop(Signal::SIGKILL), None);
     assert!(site.path("h.sock").exists());
@@ -274,9 +274,9 @@ fn after_kill_9_it_starts_on_the_same_data_and_the_stale_socket() {
 }
 
 #[test]
-fn what_waited_through_a_stall_is_thrown_away_and_counted() {
+fn packets_queued_during_a_stall_are_dropped_and_counted() {
     const DATAGRAMS: u64 = 100;
-    let site = Site::new();
+    let site = TestNode::new();
     let daemon = site.start();
     let lac = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
     // Data for a tunnel that does not exist. If it is processed, it is counted as `unknown_tunnel`.
@@ -285,7 +285,7 @@ fn what_waited_through_a_stall_is_thrown_away_and_counted() {
         assert!(sent.is_ok(), "{sent:?}");
     };
     let before = site.drops("backlog");
-    daemon.freeze(PATIENCE).expect("it stands still");
+    daemon.freeze(WAIT_TIMEOUT).expect("it stands still");
     (0..DATAGRAMS).for_each(|_| send());
     std::thread::sleep(STALL);
     daemon.signal(Signal::SIGCONT).unwrap();

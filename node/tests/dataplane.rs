@@ -8,12 +8,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
-use holdfast_dataplane::mppe::{Chain, Checkpoint};
+use holdfast_dataplane::mppe::{Checkpoint, KeyChain};
 use holdfast_dataplane::sequence::{BLOCK, SendSequence};
 use holdfast_dataplane::{DropReason, SessionShared, TableUpdate};
 use holdfast_io::inbound::INBOUND_CAPACITY;
 use holdfast_io::inter_node::{Destination, Lane, wire};
-use holdfast_io::{Inbound, NotPassed, Passage, PppRoute, SocketGroup, clock};
+use holdfast_io::{Inbound, InterNodeError, InterNodeTransport, PppRoute, SocketGroup, clock};
 use holdfast_protocol::TunnelId;
 use nix::sys::socket::setsockopt;
 use nix::sys::socket::sockopt::{IpRecvTos, Ipv6RecvTClass};
@@ -161,7 +161,7 @@ fn ppp_control_goes_to_the_tunnels_shard() {
 }
 
 #[test]
-fn s_7_s_8_s_90_what_is_not_ours_is_counted_and_never_answered() {
+fn s_7_s_8_s_90_unknown_and_spoofed_packets_are_counted_and_not_answered() {
     let (lns, lac) = with_tunnels("127.0.0.1:0");
     let stranger = Lac::new("127.0.0.1:0");
     lac.send(&zlb(0x0909), lns.address());
@@ -179,7 +179,7 @@ fn s_7_s_8_s_90_what_is_not_ours_is_counted_and_never_answered() {
 }
 
 #[test]
-fn answers_leave_from_the_address_that_was_asked() {
+fn replies_are_sent_from_the_requests_destination_address() {
     let mut lns = Lns::start("0.0.0.0:0", SHARDS, None);
     let lac = Lac::new("127.0.0.1:0");
     let asked = format!("127.0.0.7:{}", lns.address().port())
@@ -202,7 +202,7 @@ fn answers_leave_from_the_address_that_was_asked() {
 }
 
 #[test]
-fn a_wildcard_of_ipv6_knows_where_a_message_was_sent_to() {
+fn ipv6_wildcard_socket_reports_the_destination_address() {
     let mut lns = Lns::start("[::]:0", SHARDS, None);
     let lac = Lac::new("[::1]:0");
     let asked = SocketAddr::new(Ipv6Addr::LOCALHOST.into(), lns.address().port());
@@ -219,7 +219,7 @@ fn a_wildcard_of_ipv6_knows_where_a_message_was_sent_to() {
 }
 
 #[test]
-fn the_dscp_of_the_packet_is_that_of_the_datagram_and_ecn_is_not() {
+fn dscp_is_copied_to_the_outer_header_but_ecn_is_not() {
     for listen in ["127.0.0.1:0", "[::1]:0"] {
         let (lns, lac) = with_tunnels(listen);
         if is_ipv6(lac.address()) {
@@ -278,7 +278,7 @@ fn a_ppp_frame_leaves_unless_its_deadline_has_passed() {
 }
 
 #[test]
-fn ppp_and_user_data_share_the_numbers_and_the_next_block_is_asked_for_once() {
+fn ppp_and_data_share_sequence_numbers_and_request_the_next_block_once() {
     let (mut lns, lac) = with_tunnels("127.0.0.1:0");
     let mut entry = lns.session(0x0101, 2, [10, 0, 0, 2]);
     entry.sequencing = true;
@@ -323,7 +323,7 @@ fn ppp_and_user_data_share_the_numbers_and_the_next_block_is_asked_for_once() {
 }
 
 #[test]
-fn an_encrypted_session_passes_no_clear_text_and_holds_packets_until_keys_are_reserved() {
+fn mppe_session_drops_clear_text_and_holds_packets_until_it_has_keys() {
     let (mut lns, lac) = with_tunnels("127.0.0.1:0");
     let (tunnel, down, up) = (tunnel_id(0x0101), [1; 16], [2; 16]);
     let mut entry = lns.session(0x0101, 2, [10, 0, 0, 2]);
@@ -337,11 +337,11 @@ fn an_encrypted_session_passes_no_clear_text_and_holds_packets_until_keys_are_re
     lns.wait_for_drops(DropReason::Unencrypted, 1);
     let mut frame = [&[0xff, 3, 0, 0xfd, 0, 0, 0, 0x21], &packet[..]].concat();
     let mut forged = frame.clone();
-    Chain::new(&down).encrypt(&mut forged[4..]);
+    KeyChain::new(&down).encrypt(&mut forged[4..]);
     lac.send(&data(0x0101, 2, &forged), lns.address());
     lns.wait_for_drops(DropReason::Undecryptable, 1);
 
-    Chain::new(&up).encrypt(&mut frame[4..]);
+    KeyChain::new(&up).encrypt(&mut frame[4..]);
     lac.send(&data(0x0101, 2, &frame), lns.address());
     let Inbound::Mppe { request, .. } = lns.next(tunnel.shard(SHARDS)) else {
         panic!("the answer needs a key")
@@ -353,7 +353,7 @@ fn an_encrypted_session_passes_no_clear_text_and_holds_packets_until_keys_are_re
     let mut answer = lac.receive().0;
     assert_eq!(answer[6..12], [0xff, 3, 0, 0xfd, 0x90, 0]);
     // RC4 decrypts by encrypting again.
-    Chain::new(&down).encrypt(&mut answer[10..]);
+    KeyChain::new(&down).encrypt(&mut answer[10..]);
     assert_eq!(
         (&answer[12..15], &answer[30..34]),
         (&[0, 0x21, 0x45][..], &[10, 0, 0, 2][..])
@@ -362,7 +362,7 @@ fn an_encrypted_session_passes_no_clear_text_and_holds_packets_until_keys_are_re
 
 /// The control plane sends an SCCRP right after its update, so the LAC's reply must find the tunnel.
 #[test]
-fn a_datagram_that_follows_an_update_finds_it_made() {
+fn table_update_applies_before_the_next_datagram() {
     let lns = Lns::start("127.0.0.1:0", SHARDS, None);
     let lac = Lac::new("127.0.0.1:0");
     for tunnel in 1..=2000 {
@@ -389,7 +389,7 @@ fn flood(lns: &Lns, lac: &Lac, datagram: &[u8], count: u64) {
 }
 
 #[test]
-fn what_the_control_side_does_not_take_is_dropped_and_sccrqs_first() {
+fn full_control_queue_drops_sccrqs_before_other_messages() {
     let lns = Lns::start("127.0.0.1:0", 1, None);
     let lac = Lac::new("127.0.0.1:0");
     lns.add_tunnel(1, lac.address(), lns.address());
@@ -402,7 +402,7 @@ fn what_the_control_side_does_not_take_is_dropped_and_sccrqs_first() {
 }
 
 #[test]
-fn shutdown_sends_what_it_was_given_and_frees_the_address() {
+fn shutdown_flushes_queued_messages_and_frees_the_address() {
     let lns = Lns::start("127.0.0.1:0", SHARDS, None);
     let lac = Lac::new("127.0.0.1:0");
     for shard in 0..SHARDS {
@@ -424,13 +424,13 @@ fn shutdown_sends_what_it_was_given_and_frees_the_address() {
 
 /// A mock owner of sequenced sessions that, like an older release, receives packets only over TCP. It records
 /// or refuses them.
-struct Owner {
+struct MockOwner {
     passed: Mutex<Vec<(TunnelId, Vec<u8>)>>,
-    refuses: Mutex<Option<NotPassed>>,
+    refuses: Mutex<Option<InterNodeError>>,
     socket: std::net::UdpSocket,
 }
 
-impl Default for Owner {
+impl Default for MockOwner {
     fn default() -> Self {
         let socket = std::net::UdpSocket::bind("127.0.0.1:0").expect("a free port");
         nix::sys::socket::setsockopt(&socket, nix::sys::socket::sockopt::ReusePort, &true)
@@ -443,13 +443,14 @@ impl Default for Owner {
     }
 }
 
-impl Passage for Owner {
+impl InterNodeTransport for MockOwner {
     fn round_trip(&self, _: NodeId) -> Option<std::time::Duration> {
         None
     }
 
     fn owner(&self, _: TunnelId) -> Option<NodeId> {
-        (*self.refuses.lock().expect("not poisoned") != Some(NotPassed::NoOwner)).then_some(NodeId::new(2))
+        (*self.refuses.lock().expect("not poisoned") != Some(InterNodeError::NoOwner))
+            .then_some(NodeId::new(2))
     }
 
     fn destination(&self, _: NodeId) -> Option<Arc<Destination>> {
@@ -475,8 +476,8 @@ impl Passage for Owner {
 }
 
 /// Starts a node with the sequenced session 0x0101/2, whose sequence numbers `owner` assigns.
-fn with_sequenced(owner: Option<Arc<Owner>>) -> (Lns, Lac, Arc<SessionShared>) {
-    let passage = owner.map(|owner| owner as Arc<dyn Passage>);
+fn with_sequenced(owner: Option<Arc<MockOwner>>) -> (Lns, Lac, Arc<SessionShared>) {
+    let passage = owner.map(|owner| owner as Arc<dyn InterNodeTransport>);
     let lns = Lns::start_in_cluster("127.0.0.1:0", SHARDS, None, passage);
     let lac = Lac::new("127.0.0.1:0");
     lns.add_tunnel(0x0101, lac.address(), lns.address());
@@ -489,37 +490,37 @@ fn with_sequenced(owner: Option<Arc<Owner>>) -> (Lns, Lac, Arc<SessionShared>) {
 }
 
 /// Builds a sequenced ping from the subscriber to the node. Its reply is a downstream packet.
-fn numbered_ping(ns: u8) -> Vec<u8> {
+fn sequenced_ping(ns: u8) -> Vec<u8> {
     let packet = ping([10, 0, 0, 2], OWN, 1, 8, 0);
     [&[0x08, 2, 1, 1, 0, 2, 0, ns, 0, 0, 0xff, 3, 0, 0x21], &packet[..]].concat()
 }
 
 #[test]
-fn packets_of_a_session_that_another_node_numbers_go_there_as_they_came() {
-    let owner = Arc::new(Owner::default());
+fn packets_of_a_sequenced_session_are_forwarded_unchanged_to_its_owner() {
+    let owner = Arc::new(MockOwner::default());
     let (lns, lac, shared) = with_sequenced(Some(owner.clone()));
     // A block that is reserved for the owner must not be used by this node.
     shared.sequence.grant(2 * BLOCK);
-    lac.send(&numbered_ping(0), lns.address());
+    lac.send(&sequenced_ping(0), lns.address());
     lns.wait("it is passed", |totals| sum(totals, |shard| shard.passed_on) == 1);
     let passed = owner.passed.lock().expect("not poisoned").pop().expect("one");
     assert_eq!(
         (passed.0, &passed.1[16..20], passed.1[20]),
         (tunnel_id(0x0101), &[10, 0, 0, 2][..], 0)
     );
-    *owner.refuses.lock().expect("not poisoned") = Some(NotPassed::NoOwner);
-    lac.send(&numbered_ping(1), lns.address());
+    *owner.refuses.lock().expect("not poisoned") = Some(InterNodeError::NoOwner);
+    lac.send(&sequenced_ping(1), lns.address());
     lns.wait_for_drops(DropReason::NoOwner, 1);
-    *owner.refuses.lock().expect("not poisoned") = Some(NotPassed::Full);
-    lac.send(&numbered_ping(2), lns.address());
+    *owner.refuses.lock().expect("not poisoned") = Some(InterNodeError::Full);
+    lac.send(&sequenced_ping(2), lns.address());
     lns.wait_for_drops(DropReason::PassFull, 1);
     // This node takes over, and starts after the block that the former owner may have used.
     *owner.refuses.lock().expect("not poisoned") = None;
     shared.sequence.begin_here();
-    lac.send(&numbered_ping(3), lns.address());
+    lac.send(&sequenced_ping(3), lns.address());
     lns.wait_for_drops(DropReason::SequenceExhausted, 1);
     shared.sequence.grant(3 * BLOCK);
-    lac.send(&numbered_ping(4), lns.address());
+    lac.send(&sequenced_ping(4), lns.address());
     let datagram = lac.receive().0;
     assert_eq!(
         (&datagram[..2], &datagram[6..8]),
@@ -530,15 +531,15 @@ fn packets_of_a_session_that_another_node_numbers_go_there_as_they_came() {
 }
 
 #[test]
-fn a_node_alone_passes_nothing() {
+fn standalone_node_drops_packets_of_sessions_anchored_elsewhere() {
     let (lns, lac, _) = with_sequenced(None);
-    lac.send(&numbered_ping(0), lns.address());
+    lac.send(&sequenced_ping(0), lns.address());
     lns.wait_for_drops(DropReason::NoOwner, 1);
 }
 
 #[test]
-fn what_was_passed_here_is_numbered_or_dropped_and_never_passed_on() {
-    let owner = Arc::new(Owner::default());
+fn packets_from_other_nodes_are_sent_or_dropped_but_never_relayed_again() {
+    let owner = Arc::new(MockOwner::default());
     let (lns, lac, shared) = with_sequenced(Some(owner.clone()));
     let entrance = lns.dataplane.entrance();
     let packet = ping([10, 1, 1, 1], [10, 0, 0, 2].into(), 1, 8, 0);
@@ -571,7 +572,7 @@ fn what_was_passed_here_is_numbered_or_dropped_and_never_passed_on() {
 }
 
 #[test]
-fn an_lcp_echo_is_answered_without_a_control_side() {
+fn lcp_echo_is_answered_by_the_packet_thread() {
     let (mut lns, lac) = with_tunnels("127.0.0.1:0");
     let request = [
         &[0xff, 3, 0xc0, 0x21, 9, 77, 0, 12][..],

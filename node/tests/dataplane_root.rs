@@ -60,9 +60,9 @@ fn ip(arguments: &str) -> String {
 ///
 /// The returned guard serializes the tests. While `ip` is being spawned, its process has a copy of every
 /// descriptor of this one, so another test's devices and sockets would stay open briefly after being closed.
-fn own_namespace() -> MutexGuard<'static, ()> {
-    static ALONE: Mutex<()> = Mutex::new(());
-    let alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
+fn enter_new_namespace() -> MutexGuard<'static, ()> {
+    static TEST_LOCK: Mutex<()> = Mutex::new(());
+    let alone = TEST_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
     unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
     ip("link set lo up");
     alone
@@ -81,7 +81,7 @@ fn lns() -> (Lns, Lac) {
 /// Opens a socket that acts as a host in the core. Its packets for subscribers are routed to the TUN.
 fn core_host() -> UdpSocket {
     let socket = UdpSocket::bind((OWN, 0)).expect("the TUN has the address");
-    socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    socket.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
     socket
 }
 
@@ -94,8 +94,8 @@ fn next_packet(lac: &Lac) -> Vec<u8> {
 
 #[test]
 #[ignore = "needs root: run by the test command"]
-fn the_device_has_what_was_asked_for_and_goes_with_the_process() {
-    let _alone = own_namespace();
+fn tun_device_is_configured_and_removed_on_shutdown() {
+    let _alone = enter_new_namespace();
     let (lns, _lac) = lns();
     let link = ip("-details link show dev hf0");
     for part in ["mtu 1500", ",UP", "tun type tun", "multi_queue", "persist off"] {
@@ -119,8 +119,8 @@ fn the_device_has_what_was_asked_for_and_goes_with_the_process() {
 
 #[test]
 #[ignore = "needs root: run by the test command"]
-fn a_device_that_somebody_else_made_is_refused_as_busy() {
-    let _alone = own_namespace();
+fn existing_tun_device_is_reported_as_busy() {
+    let _alone = enter_new_namespace();
     ip("tuntap add dev hf0 mode tun");
     let busy = Tun::open(&config(), SHARDS).expect_err("somebody else made it");
     assert!(
@@ -131,8 +131,8 @@ fn a_device_that_somebody_else_made_is_refused_as_busy() {
 
 #[test]
 #[ignore = "needs root: run by the test command"]
-fn a_route_that_exists_names_itself() {
-    let _alone = own_namespace();
+fn duplicate_route_is_named_in_the_error() {
+    let _alone = enter_new_namespace();
     let mut config = config();
     config.routes.push(config.routes[0]);
     let error = Tun::open(&config, 1).expect_err("twice the same route");
@@ -146,8 +146,8 @@ fn a_route_that_exists_names_itself() {
 /// Opens the device on a thread that has dropped its capabilities.
 #[test]
 #[ignore = "needs root: run by the test command"]
-fn without_cap_net_admin_the_error_says_so() {
-    let _alone = own_namespace();
+fn missing_cap_net_admin_gives_a_permission_error() {
+    let _alone = enter_new_namespace();
     // Capabilities are per thread. The thread stays root, because without udev only root may open the device.
     let opened = std::thread::spawn(|| {
         caps::clear(None, caps::CapSet::Effective).expect("anybody may have fewer");
@@ -160,7 +160,7 @@ fn without_cap_net_admin_the_error_says_so() {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn a_subscriber_pings_the_node_and_talks_to_the_core() {
-    let _alone = own_namespace();
+    let _alone = enter_new_namespace();
     let (lns, lac) = lns();
     lac.send(
         &ip_data(TUNNEL, 1, &ping(SUBSCRIBER, OWN, 3, 56, 0)),
@@ -197,7 +197,7 @@ fn a_subscriber_pings_the_node_and_talks_to_the_core() {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn one_session_downlink_may_use_every_shard() {
-    let _alone = own_namespace();
+    let _alone = enter_new_namespace();
     let (lns, lac) = lns();
     let hosts: Vec<UdpSocket> = (0..32).map(|_| core_host()).collect();
     for host in &hosts {
@@ -216,8 +216,8 @@ fn one_session_downlink_may_use_every_shard() {
 
 #[test]
 #[ignore = "needs root: run by the test command"]
-fn the_dscp_of_a_packet_from_the_core_goes_outside() {
-    let _alone = own_namespace();
+fn downstream_dscp_is_copied_to_the_outer_header() {
+    let _alone = enter_new_namespace();
     let (_lns, lac) = lns();
     setsockopt(&lac.socket, IpRecvTos, &true).expect("an option");
     let host = core_host();
@@ -230,8 +230,8 @@ fn the_dscp_of_a_packet_from_the_core_goes_outside() {
 
 #[test]
 #[ignore = "needs root: run by the test command"]
-fn s_101_large_packets_from_the_core_are_cut_or_refused() {
-    let _alone = own_namespace();
+fn s_101_oversized_downstream_packets_are_fragmented_or_rejected() {
+    let _alone = enter_new_namespace();
     let (lns, lac) = lns();
     let mut packet = Vec::new();
     PacketBuilder::ipv4([192, 0, 2, 9], SUBSCRIBER, 64)
@@ -262,7 +262,7 @@ fn s_101_large_packets_from_the_core_are_cut_or_refused() {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn the_mss_is_clamped_towards_the_subscriber() {
-    let _alone = own_namespace();
+    let _alone = enter_new_namespace();
     let (_lns, lac) = lns();
     let mut syn = Vec::new();
     PacketBuilder::ipv4([192, 0, 2, 9], SUBSCRIBER, 64)
@@ -279,7 +279,7 @@ fn the_mss_is_clamped_towards_the_subscriber() {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn s_99_s_100_forged_sources_and_recursion_never_reach_the_kernel() {
-    let _alone = own_namespace();
+    let _alone = enter_new_namespace();
     let (lns, lac) = lns();
     let packet = |source: [u8; 4], to: [u8; 4], port: u16| {
         let mut packet = Vec::new();
@@ -306,7 +306,7 @@ fn s_99_s_100_forged_sources_and_recursion_never_reach_the_kernel() {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn addresses_without_a_session_are_counted() {
-    let _alone = own_namespace();
+    let _alone = enter_new_namespace();
     let (lns, lac) = lns();
     let host = core_host();
     host.send_to(b"x", SocketAddr::from(([10, 77, 0, 6], 9)))
@@ -325,14 +325,14 @@ fn addresses_without_a_session_are_counted() {
 /// The error's source is the node's own address, which the kernel must accept from the TUN device.
 #[test]
 #[ignore = "needs root: run by the test command"]
-fn who_calls_an_address_that_nobody_has_hears_so_and_from_whom() {
-    let _alone = own_namespace();
+fn packet_to_an_unassigned_address_gets_icmp_host_unreachable() {
+    let _alone = enter_new_namespace();
     let (lns, _lac) = lns();
     lns.dataplane.set_knows_until(Duration::MAX);
     let errors = Socket::new(Domain::IPV4, Type::RAW, Some(Protocol::ICMPV4)).expect("root may");
-    errors.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    errors.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
     let nobody = SocketAddr::from(([10, 77, 0, 6], 80));
-    let refused = TcpStream::connect_timeout(&nobody, PATIENCE).expect_err("nobody is there");
+    let refused = TcpStream::connect_timeout(&nobody, WAIT_TIMEOUT).expect_err("nobody is there");
     assert_eq!(refused.raw_os_error(), Some(libc::EHOSTUNREACH));
     let mut error = [0; 100];
     let length = (&errors).read(&mut error).expect("it was told");
@@ -342,8 +342,8 @@ fn who_calls_an_address_that_nobody_has_hears_so_and_from_whom() {
 
 #[test]
 #[ignore = "needs root: run by the test command"]
-fn control_goes_on_when_the_device_is_taken_away() {
-    let _alone = own_namespace();
+fn control_messages_still_arrive_after_the_tun_device_is_deleted() {
+    let _alone = enter_new_namespace();
     let (mut lns, lac) = lns();
     ip("link delete hf0");
     lac.send(
@@ -363,8 +363,8 @@ fn control_goes_on_when_the_device_is_taken_away() {
 /// ICMP error with the current MTU.
 #[test]
 #[ignore = "needs root: run by the test command"]
-fn what_does_not_fit_the_interface_outside_is_told_and_not_fragmented() {
-    let _alone = own_namespace();
+fn packet_over_the_outer_mtu_gets_an_icmp_error_and_is_not_fragmented() {
+    let _alone = enter_new_namespace();
     let (lns, lac) = lns();
     ip("link set lo mtu 1300");
     let host = core_host();
@@ -383,8 +383,8 @@ fn what_does_not_fit_the_interface_outside_is_told_and_not_fragmented() {
 /// The kernel reassembles outer fragments, and does not deliver incomplete datagrams.
 #[test]
 #[ignore = "needs root: run by the test command"]
-fn s_102_outer_fragments_are_the_kernels_affair() {
-    let _alone = own_namespace();
+fn s_102_kernel_reassembles_outer_fragments() {
+    let _alone = enter_new_namespace();
     let (lns, lac) = lns();
     let datagram = ip_data(TUNNEL, 1, &ping(SUBSCRIBER, OWN, 3, 56, 0));
     let mut whole = Vec::new();

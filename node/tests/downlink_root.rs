@@ -35,9 +35,9 @@ fn ip(arguments: &str) -> String {
 
 /// Moves this test's thread and its children into a new network namespace with a loopback device. The
 /// returned guard serializes the tests.
-fn own_namespace() -> MutexGuard<'static, ()> {
-    static ALONE: Mutex<()> = Mutex::new(());
-    let alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
+fn enter_new_namespace() -> MutexGuard<'static, ()> {
+    static TEST_LOCK: Mutex<()> = Mutex::new(());
+    let alone = TEST_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
     unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
     ip("link set lo up");
     alone
@@ -90,19 +90,19 @@ fn send_burst(host: &UdpSocket, payload: &[u8], size: u16, to: SocketAddr) {
 }
 
 /// Returns how many packets the kernel has sent to the TUN. A GSO packet is counted once.
-fn on_the_tun() -> usize {
+fn tun_tx_packets() -> usize {
     let link = ip("-stats link show dev hf0");
     let after = link.lines().skip_while(|line| !line.contains("TX:")).nth(1);
     let fields: Vec<&str> = after.expect("a line of numbers").split_whitespace().collect();
     fields[1].parse().expect("packets")
 }
 
-fn octets(length: usize) -> Vec<u8> {
+fn test_payload(length: usize) -> Vec<u8> {
     (0..length).map(|n| (n * 31 + n / 251) as u8).collect()
 }
 
 /// A received packet whose lengths and checksums have been verified.
-struct Arrived {
+struct ReceivedPacket {
     identification: u16,
     sequence: u32,
     acknowledgement: u32,
@@ -119,7 +119,7 @@ struct Flags {
 
 /// Parses the packet in a data message of `tunnel` and `session`. Returns `None` if it is neither TCP nor
 /// UDP, because the kernel also sends unsolicited packets.
-fn arrived(datagram: &[u8], tunnel: u16, session: u16) -> Option<Arrived> {
+fn parse_packet(datagram: &[u8], tunnel: u16, session: u16) -> Option<ReceivedPacket> {
     let (protocol, packet) = (&datagram[8..10], &datagram[10..]);
     assert_eq!(datagram[..8], data(tunnel, session, &[0xff, 3])[..]);
     let sliced = SlicedPacket::from_ip(packet).expect("well formed");
@@ -140,7 +140,7 @@ fn arrived(datagram: &[u8], tunnel: u16, session: u16) -> Option<Arrived> {
     };
     assert_eq!(length, packet.len());
     let net = sliced.net.as_ref().expect("it is there");
-    let mut found = Arrived {
+    let mut found = ReceivedPacket {
         identification,
         sequence: 0,
         acknowledgement: 0,
@@ -188,10 +188,10 @@ fn arrived(datagram: &[u8], tunnel: u16, session: u16) -> Option<Arrived> {
 }
 
 /// The next TCP or UDP packet for the first session.
-fn next(lac: &Lac) -> Arrived {
+fn next(lac: &Lac) -> ReceivedPacket {
     loop {
         let (datagram, _) = lac.receive();
-        if let Some(found) = arrived(&datagram, TUNNEL, 1) {
+        if let Some(found) = parse_packet(&datagram, TUNNEL, 1) {
             return found;
         }
     }
@@ -199,9 +199,9 @@ fn next(lac: &Lac) -> Arrived {
 
 #[test]
 #[ignore = "needs root: run by the test command"]
-fn udp_in_bursts_arrives_as_the_datagrams_that_were_meant() {
+fn udp_gso_burst_arrives_as_separate_datagrams() {
     for (offload, ipv6) in [(true, false), (true, true), (false, false), (false, true)] {
-        let _alone = own_namespace();
+        let _alone = enter_new_namespace();
         let (lns, lac) = lns(offload);
         let host = core_host(ipv6);
         let to: SocketAddr = if ipv6 {
@@ -209,7 +209,7 @@ fn udp_in_bursts_arrives_as_the_datagrams_that_were_meant() {
         } else {
             (SUBSCRIBER, 9).into()
         };
-        let before = on_the_tun();
+        let before = tun_tx_packets();
         let mut datagrams = 0;
         for (length, size) in [
             (10_300, 1000),
@@ -219,7 +219,7 @@ fn udp_in_bursts_arrives_as_the_datagrams_that_were_meant() {
             (1200, 1200),
             (2001, 1000),
         ] {
-            let payload = octets(length);
+            let payload = test_payload(length);
             send_burst(&host, &payload, size, to);
             let mut identification = None;
             for expected in payload.chunks(size.into()) {
@@ -231,7 +231,7 @@ fn udp_in_bursts_arrives_as_the_datagrams_that_were_meant() {
                 datagrams += 1;
             }
         }
-        let reads = on_the_tun() - before;
+        let reads = tun_tx_packets() - before;
         assert!(
             (reads < datagrams / 4) == offload,
             "{reads} packets on the TUN, offload {offload}"
@@ -308,12 +308,12 @@ impl Peer<'_> {
 
 #[test]
 #[ignore = "needs root: run by the test command"]
-fn tcp_arrives_as_the_segments_that_were_meant() {
+fn tcp_stream_arrives_intact_with_and_without_offload() {
     for (offload, ipv6) in [(true, false), (true, true), (false, false), (false, true)] {
-        let _alone = own_namespace();
+        let _alone = enter_new_namespace();
         let (lns, lac) = lns(offload);
-        let before = on_the_tun();
-        let payload = octets(1 << 20);
+        let before = tun_tx_packets();
+        let payload = test_payload(1 << 20);
         // Open the socket on this thread, so that it is in the test's namespace.
         let to: SocketAddr = if ipv6 {
             (SUBSCRIBER6, 80).into()
@@ -340,7 +340,7 @@ fn tcp_arrives_as_the_segments_that_were_meant() {
         };
         let (received, segments) = peer.receive();
         assert!(received == payload, "{offload} {ipv6}: other octets");
-        let reads = on_the_tun() - before;
+        let reads = tun_tx_packets() - before;
         assert!(
             (reads < segments / 2) == offload,
             "{reads} packets on the TUN for {segments} segments, offload {offload}"
@@ -367,9 +367,9 @@ const MIX: [(usize, usize, u16); 12] = [
 
 #[test]
 #[ignore = "needs root: run by the test command"]
-fn several_lacs_and_sizes_at_once() {
+fn mixed_bursts_reach_several_lacs_in_order() {
     for offload in [true, false] {
-        let _alone = own_namespace();
+        let _alone = enter_new_namespace();
         let (lns, first) = lns(offload);
         let lacs = [first, Lac::new("127.0.0.1:0"), Lac::new("127.0.0.1:0")];
         // The LAC index, tunnel ID and session ID of each session. The first LAC has two tunnels, and the
@@ -392,16 +392,16 @@ fn several_lacs_and_sizes_at_once() {
         for round in 0..8 {
             let mut expected: [Vec<(usize, Vec<u8>)>; 3] = Default::default();
             for (session, count, size) in MIX {
-                let mut payload = octets(count * usize::from(size));
+                let mut payload = test_payload(count * usize::from(size));
                 payload[0] = round;
                 let pieces = payload.chunks(size.into()).map(|piece| (session, piece.to_vec()));
                 expected[sessions[session].0].extend(pieces);
                 send_burst(&host, &payload, size, (address(session), 9).into());
             }
-            for (session, payload, lac) in each(&lacs, expected) {
+            for (session, payload, lac) in expected_packets(&lacs, expected) {
                 let (datagram, from) = lac.receive();
                 let (_, tunnel, id) = sessions[session];
-                let found = arrived(&datagram, tunnel, id).expect("UDP");
+                let found = parse_packet(&datagram, tunnel, id).expect("UDP");
                 assert!(found.payload == payload, "{} octets", found.payload.len());
                 assert_eq!(from, lns.address());
             }
@@ -410,7 +410,7 @@ fn several_lacs_and_sizes_at_once() {
 }
 
 /// Flattens the expected packets into session index, payload and receiving LAC.
-fn each(
+fn expected_packets(
     lacs: &[Lac; 3],
     expected: [Vec<(usize, Vec<u8>)>; 3],
 ) -> impl Iterator<Item = (usize, Vec<u8>, &Lac)> {
@@ -424,8 +424,8 @@ fn each(
 
 #[test]
 #[ignore = "needs root: run by the test command"]
-fn what_does_not_leave_as_it_is_goes_one_by_one() {
-    let _alone = own_namespace();
+fn bursts_are_sequenced_fragmented_or_dropped_per_packet() {
+    let _alone = enter_new_namespace();
     let (lns, lac) = lns(true);
     std::fs::write("/proc/sys/net/ipv4/ip_no_pmtu_disc", "1").expect("root may");
     let host = core_host(false);
@@ -441,7 +441,7 @@ fn what_does_not_leave_as_it_is_goes_one_by_one() {
     closed.open = false;
     lns.update(TableUpdate::Session(closed));
 
-    let payload = octets(5100);
+    let payload = test_payload(5100);
     send_burst(&host, &payload, 1000, ([10, 77, 0, 6], 9).into());
     for (number, expected) in payload.chunks(1000).enumerate() {
         let (datagram, _) = lac.receive();
@@ -478,9 +478,9 @@ fn what_does_not_leave_as_it_is_goes_one_by_one() {
 /// the first packet on, and other LACs are unaffected.
 #[test]
 #[ignore = "needs root: run by the test command"]
-fn what_does_not_fit_the_way_to_its_lac_any_more_is_cut_inside() {
+fn inner_packets_are_fragmented_when_the_path_mtu_shrinks() {
     for offload in [true, false] {
-        let _alone = own_namespace();
+        let _alone = enter_new_namespace();
         std::fs::write("/proc/sys/net/ipv4/ip_no_pmtu_disc", "1").expect("root may");
         let (lns, lac) = lns(offload);
         let other = Lac::new("127.0.0.1:0");
@@ -489,9 +489,9 @@ fn what_does_not_fit_the_way_to_its_lac_any_more_is_cut_inside() {
         ip("link set lo mtu 1400");
         let host = core_host(false);
         for _ in 0..20 {
-            let payload = octets(5 * 1372 + 100);
+            let payload = test_payload(5 * 1372 + 100);
             send_burst(&host, &payload, 1372, (SUBSCRIBER, 9).into());
-            send_burst(&host, &octets(5000), 1000, ([10, 77, 0, 6], 9).into());
+            send_burst(&host, &test_payload(5000), 1000, ([10, 77, 0, 6], 9).into());
             let mut expected: Vec<_> = payload.chunks(1372).map(<[u8]>::to_vec).collect();
             expected.sort_unstable();
             assert!(reassembled(&lac, payload.len()) == expected, "offload {offload}");
@@ -535,9 +535,9 @@ fn reassembled(lac: &Lac, octets: usize) -> Vec<Vec<u8>> {
 /// The first oversized packet gets a Packet Too Big with the usable MTU.
 #[test]
 #[ignore = "needs root: run by the test command"]
-fn who_may_not_be_cut_hears_what_fits_the_way_to_the_lac() {
+fn ipv6_sender_gets_packet_too_big_with_the_tunnels_mtu() {
     for (mtu, numbered, fits) in [(1400, false, 1362), (1400, true, 1358), (1420, false, 1382)] {
-        let _alone = own_namespace();
+        let _alone = enter_new_namespace();
         let (lns, lac) = lns(true);
         let mut session = lns.session(TUNNEL, 1, SUBSCRIBER);
         session.routes = vec!["2001:db8:2::/64".parse().expect("a prefix")];
@@ -547,7 +547,7 @@ fn who_may_not_be_cut_hears_what_fits_the_way_to_the_lac() {
         ip(&format!("link set lo mtu {mtu}"));
         let host = core_host(true);
         let to = SocketAddr::from((SUBSCRIBER6, 9));
-        host.send_to(&octets(1352), to).expect("the TUN takes it");
+        host.send_to(&test_payload(1352), to).expect("the TUN takes it");
         lns.wait_for_drops(DropReason::TooBig, 1);
         let way = || ip(&format!("-6 route get {SUBSCRIBER6} from {OWN6}"));
         let learned = (0..200).any(|_| {
@@ -560,7 +560,8 @@ fn who_may_not_be_cut_hears_what_fits_the_way_to_the_lac() {
             way(),
             lns.dataplane.totals()
         );
-        host.send_to(&octets(fits - 48), to).expect("the TUN takes it");
+        host.send_to(&test_payload(fits - 48), to)
+            .expect("the TUN takes it");
         let head = if numbered { 14 } else { 10 };
         assert_eq!(next_of(&lac, 0x57).len(), head + fits);
     }

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::process::Command;
 use std::thread;
 
-use fixture::{Site, member, stop_all, text};
+use fixture::{TestCluster, member, stop_all, text};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::signal::Signal;
 
@@ -24,7 +24,7 @@ fn mount(args: &[&str]) {
 }
 
 /// Removes one spare log segment, as if the log had used it, and fills the file system.
-fn fill(folder: &Path) {
+fn fill_disk(folder: &Path) {
     let spare = fs::read_dir(folder)
         .expect("the data folder")
         .map(|entry| entry.expect("an entry").path())
@@ -34,27 +34,27 @@ fn fill(folder: &Path) {
     while file.write_all(&[0; 65_536]).is_ok() {}
 }
 
-fn owned(site: &Site, asked: u8, of: u8) -> Option<u64> {
+fn owned_groups(site: &TestCluster, asked: u8, of: u8) -> Option<u64> {
     member(&site.status(asked), of, "groups").as_u64()
 }
 
 #[test]
 #[ignore = "needs root: run by the test command"]
-fn who_has_a_full_disk_owns_nothing_and_does_not_lead_until_it_has_space() {
+fn node_with_a_full_disk_owns_no_groups_and_does_not_lead() {
     let test = thread::spawn(|| {
         unshare(CloneFlags::CLONE_NEWNS).expect("root");
         mount(&["--make-rprivate", "/"]);
-        let site = Site::new();
+        let site = TestCluster::new();
         let folder = site.path("1");
         fs::create_dir(&folder).expect("created");
         mount(&["-t", "tmpfs", "-o", SIZE, "tmpfs", &folder.display().to_string()]);
         stop_all(site.start_three(), Signal::SIGKILL);
-        fill(&folder);
+        fill_disk(&folder);
         // Node 1 still owns its groups, and starts an election before the others.
         let daemons = [1, 2, 3].map(|node| site.start(node));
-        site.until_whole(2, &[2, 3]);
+        site.until_all_groups_owned(2, &[2, 3]);
         site.until("another node leads", || [2, 3].contains(&site.leader(2)));
-        assert_eq!(owned(&site, 2, 1), Some(0));
+        assert_eq!(owned_groups(&site, 2, 1), Some(0));
         let warnings = site.status(3)["warnings"].to_string();
         assert!(
             warnings.contains("the disk of the data directory of node 1 is full"),
@@ -71,9 +71,9 @@ fn who_has_a_full_disk_owns_nothing_and_does_not_lead_until_it_has_space() {
         site.until("it has space", || {
             site.status(2)["warnings"] == serde_json::json!([])
         });
-        site.until_ordered(2, &["undrain", "1"]);
-        site.until_whole(2, &[1, 2, 3]);
-        assert!(owned(&site, 2, 1) > Some(0));
+        site.retry_on_leader(2, &["undrain", "1"]);
+        site.until_all_groups_owned(2, &[1, 2, 3]);
+        assert!(owned_groups(&site, 2, 1) > Some(0));
         stop_all(daemons, Signal::SIGKILL);
         let unmounted = Command::new("umount").arg(&folder).status().expect("umount runs");
         assert!(unmounted.success());

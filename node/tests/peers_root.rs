@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use holdfast_cluster::NodeId;
 use holdfast_config::{ClusterConfig, MemberConfig};
-use holdfast_runtime::peers::certificate_authority::{Authority, Validity};
-use holdfast_runtime::peers::{Frame, Hello, Past, PeerEvents, Peers, PeersConfig, PeersHandle};
+use holdfast_runtime::peers::certificate_authority::{CertificateAuthority, Validity};
+use holdfast_runtime::peers::{Frame, Hello, PeerEvents, Peers, PeersConfig, PeersHandle, StoredMembership};
 use holdfast_telemetry::metrics::Metrics;
 use nix::sched::{CloneFlags, unshare};
 
@@ -18,9 +18,9 @@ const CLUSTER: &str = "c-1";
 
 /// The `refused` flag of each `on_down` call.
 #[derive(Clone, Default)]
-struct Downs(Arc<Mutex<Vec<bool>>>);
+struct DownEvents(Arc<Mutex<Vec<bool>>>);
 
-impl PeerEvents for Downs {
+impl PeerEvents for DownEvents {
     fn on_frame(&self, _from: NodeId, _frame: Frame) {}
     fn on_datagram(&self, _from: NodeId, _octets: Vec<u8>) {}
     fn on_up(&self, _node: NodeId, _hello: Hello) {}
@@ -32,7 +32,12 @@ impl PeerEvents for Downs {
     }
 }
 
-fn start(folder: &Path, authority: &Authority, members: &[MemberConfig], node: u64) -> (PeersHandle, Downs) {
+fn start(
+    folder: &Path,
+    authority: &CertificateAuthority,
+    members: &[MemberConfig],
+    node: u64,
+) -> (PeersHandle, DownEvents) {
     let path = |name: &str| folder.join(format!("{node}-{name}"));
     let validity = Validity::starting_at(time::OffsetDateTime::now_utc());
     let issued = authority
@@ -53,7 +58,7 @@ fn start(folder: &Path, authority: &Authority, members: &[MemberConfig], node: u
     std::fs::write(&cluster.ca, authority.issued().certificate).expect("written");
     std::fs::write(&cluster.certificate, issued.certificate).expect("written");
     std::fs::write(&cluster.key, issued.key.as_bytes()).expect("written");
-    let downs = Downs::default();
+    let downs = DownEvents::default();
     let config = PeersConfig {
         node: NodeId::new(node),
         cluster,
@@ -67,7 +72,7 @@ fn start(folder: &Path, authority: &Authority, members: &[MemberConfig], node: u
             configuration: Vec::new(),
             boot: 1,
             lineage: holdfast_cluster::replica::Lineage::default(),
-            past: Past::default(),
+            past: StoredMembership::default(),
         },
         metrics: Arc::new(Metrics::default()),
         revoked: path("revoked"),
@@ -97,13 +102,13 @@ fn wait(what: &str, mut done: impl FnMut() -> bool) {
 /// Without a FIN or a reset, the connection times out, is not reported as refused, and is later
 /// re-established.
 #[test]
-fn a_silent_network_is_noticed() {
+fn connection_times_out_and_recovers_after_a_network_outage() {
     let test = thread::spawn(|| {
         unshare(CloneFlags::CLONE_NEWNET).expect("root");
         ip("link set lo up");
         let folder = tempfile::tempdir().expect("a folder");
         let validity = Validity::starting_at(time::OffsetDateTime::now_utc());
-        let authority = Authority::new(CLUSTER, validity).expect("a CA");
+        let authority = CertificateAuthority::new(CLUSTER, validity).expect("a CA");
         let member = |id: u8| MemberConfig {
             id: NodeId::new(id.into()),
             address: SocketAddr::from(([127, 0, 0, id], 1710)).into(),

@@ -6,17 +6,17 @@ use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-use holdfast_aaa::radius::client::{Ask, EndpointSettings, Purpose, Settings};
-use holdfast_aaa::radius::request::Content;
+use holdfast_aaa::radius::client::{EndpointSettings, Purpose, RadiusRequest, Settings};
+use holdfast_aaa::radius::request::RequestContent;
 use holdfast_aaa::radius::{Builder, Code, verify_request};
 use holdfast_config::{Requirement, Secret, Transport};
-use holdfast_runtime::radius_sockets::{Answer, Radius};
+use holdfast_runtime::radius_sockets::{RadiusHandle, RadiusOutcome};
 use nix::sched::{CloneFlags, unshare};
 
 const SERVER: &str = "198.51.100.1";
 const SECRET: &[u8] = b"s3cret";
 /// Longer than any step of the test. No assertion depends on timing.
-const LONG: Duration = Duration::from_secs(60);
+const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn ip(arguments: &str) {
     let output = Command::new("ip")
@@ -28,7 +28,7 @@ fn ip(arguments: &str) {
 
 #[test]
 #[ignore = "needs root: run by the test command"]
-fn requests_leave_from_the_address_of_the_way_that_there_is() {
+fn source_address_of_requests_follows_the_current_route() {
     unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
     ip("link set lo up");
     for uplink in ["10.1.1.2", "10.2.1.2"] {
@@ -52,23 +52,23 @@ fn requests_leave_from_the_address_of_the_way_that_there_is() {
         status_interval: None,
         timeout: Duration::from_millis(200),
         tries: 10,
-        dead_time: LONG,
+        dead_time: LONG_TIMEOUT,
         transport: Transport::Udp,
     };
     let settings = Settings {
         endpoints: vec![endpoint],
         ..Settings::default()
     };
-    let radius = Radius::start(settings, Arc::default()).expect("started");
+    let radius = RadiusHandle::start(settings, Arc::default()).expect("started");
     let mut packet = Builder::new(Code::ACCOUNTING_REQUEST, 0);
     packet.u32(40, 1).text(44, "session");
     let (sender, answer) = channel();
-    let ask = Ask {
+    let ask = RadiusRequest {
         token: 1,
         groups: vec!["main".into()],
         purpose: Purpose::Accounting,
-        content: Content::accounting(packet),
-        patience: LONG,
+        content: RequestContent::accounting(packet),
+        patience: LONG_TIMEOUT,
         wanted: None,
         lac: None,
     };
@@ -93,5 +93,8 @@ fn requests_leave_from_the_address_of_the_way_that_there_is() {
         .finish_reply(SECRET, &request.authenticator())
         .expect("it fits");
     server.send_to(&response, from).expect("sent");
-    assert!(matches!(answer.recv_timeout(LONG), Ok(Answer::Reply { .. })));
+    assert!(matches!(
+        answer.recv_timeout(LONG_TIMEOUT),
+        Ok(RadiusOutcome::Reply { .. })
+    ));
 }

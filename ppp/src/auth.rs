@@ -13,10 +13,10 @@ mod verify;
 
 use std::fmt;
 
-pub(crate) use authenticator::{Answered, Authenticator, Heard, Overdue};
+pub(crate) use authenticator::{AuthPacketOutcome, AuthTimeoutAction, Authenticator, SentAuthReply};
 pub(crate) use packets::MAX_NAME;
 pub use supplicant::{Login, TooLong};
-pub(crate) use supplicant::{Progress, Supplicant};
+pub(crate) use supplicant::{Supplicant, SupplicantOutcome};
 pub use verify::Accepted;
 
 use crate::iana::{chap_algorithm, protocol};

@@ -449,7 +449,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cell_is_as_the_rfc_has_it() {
+    fn every_transition_matches_the_rfc_1661_table() {
         let mut cells = 0;
         for (event, row) in TABLE {
             let wanted: Vec<_> = row.split(' ').map(cell).collect();

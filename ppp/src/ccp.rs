@@ -10,11 +10,11 @@
 
 use crate::disconnect_cause::Cause;
 use crate::iana::{ccp_option, mppe_bit};
-use crate::negotiator::{Answer, OptionHandling};
+use crate::negotiator::{ConfigureReply, OptionHandling};
 use crate::packet::ConfigOption;
 
 /// The disconnect cause of a link that ends because MPPE failed. [`crate::mppe::Status`] has the details.
-pub(crate) const GIVEN_UP: Cause = Cause::NoNcp(None);
+pub(crate) const MPPE_FAILURE_CAUSE: Cause = Cause::NoNcp(None);
 
 /// Handles the CCP options. It has no state, because only one value is acceptable.
 #[derive(Debug)]
@@ -26,32 +26,36 @@ impl OptionHandling for MppeOptions {
         vec![ConfigOption::new(ccp_option::MPPE, bits.to_be_bytes())]
     }
 
-    fn judge(&mut self, options: &[ConfigOption]) -> Result<Answer, Cause> {
+    fn judge(&mut self, options: &[ConfigOption]) -> Result<ConfigureReply, Cause> {
         let mut rejected = options.to_vec();
         if let Some(first) = options.iter().position(|option| option.kind == ccp_option::MPPE) {
             rejected.remove(first);
         }
         Ok(match self.request() {
-            _ if !rejected.is_empty() => Answer::Reject(rejected),
-            acceptable if acceptable == options => Answer::Ack,
-            acceptable => Answer::Nak(acceptable),
+            _ if !rejected.is_empty() => ConfigureReply::Reject(rejected),
+            acceptable if acceptable == options => ConfigureReply::Ack,
+            acceptable => ConfigureReply::Nak(acceptable),
         })
     }
 
     /// A peer that prefers another mode may still accept this one when it is requested again.
     fn naked(&mut self, _: &[ConfigOption], exhausted: bool) -> Result<(), Cause> {
-        if exhausted { Err(GIVEN_UP) } else { Ok(()) }
+        if exhausted {
+            Err(MPPE_FAILURE_CAUSE)
+        } else {
+            Ok(())
+        }
     }
 
     fn rejected(&mut self, _: &[ConfigOption]) -> Result<(), Cause> {
-        Err(GIVEN_UP)
+        Err(MPPE_FAILURE_CAUSE)
     }
 
     fn nak_becomes_reject(&mut self, _: &[ConfigOption]) -> Result<(), Cause> {
-        Err(GIVEN_UP)
+        Err(MPPE_FAILURE_CAUSE)
     }
 
     fn disagreement(&self) -> Cause {
-        GIVEN_UP
+        MPPE_FAILURE_CAUSE
     }
 }

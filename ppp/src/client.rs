@@ -12,19 +12,19 @@ use std::collections::VecDeque;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use crate::auth::{AuthMethod, Login, Progress, Supplicant};
+use crate::auth::{AuthMethod, Login, Supplicant, SupplicantOutcome};
 use crate::automaton::{Event, State};
 use crate::ccp::MppeOptions;
 use crate::disconnect_cause::{Cause, Direction};
 use crate::frame::{self, Frame};
 use crate::iana::{code, protocol};
-use crate::ipcp::{CallerIpcp, IpcpConfig};
+use crate::ipcp::{ClientIpcpOptions, IpcpConfig};
 use crate::ipv6cp::{InterfaceId, Ipv6cpConfig, Ipv6cpOptions};
 use crate::lcp::options::{DEFAULT_MRU, LcpOptions};
 use crate::link::{Calling, LinkConfig};
 use crate::mppe::Keys;
 use crate::ncp::Ncp;
-use crate::negotiator::{Effect, Negotiator, OptionHandling, Run, Trouble};
+use crate::negotiator::{Effect, NegotiationContext, NegotiationError, Negotiator, OptionHandling};
 use crate::packet::{HEADER, Packet};
 use crate::random::{Random, Seed};
 use crate::secret::Secret;
@@ -83,9 +83,9 @@ impl<O: OptionHandling> Layer<O> {
         &mut self,
         now: Duration,
         config: &LinkConfig,
-        act: impl FnOnce(&mut Negotiator, &mut O, &mut Run<'_>) -> R,
+        act: impl FnOnce(&mut Negotiator, &mut O, &mut NegotiationContext<'_>) -> R,
     ) -> (R, Vec<Effect>) {
-        let mut run = Run {
+        let mut run = NegotiationContext {
             now,
             config,
             peer_mru: DEFAULT_MRU,
@@ -117,14 +117,14 @@ impl<O: OptionHandling> Layer<O> {
             negotiator.handle_packet(packet, options, run)
         });
         let fatal = match result {
-            Err(Trouble::Fatal(cause)) => Some(cause),
-            Err(Trouble::Discard) | Ok(()) => None,
+            Err(NegotiationError::Fatal(cause)) => Some(cause),
+            Err(NegotiationError::Discard) | Ok(()) => None,
         };
         (fatal, effects)
     }
 
     fn handle_timeout(&mut self, now: Duration, config: &LinkConfig) -> Vec<Effect> {
-        let act = |negotiator: &mut Negotiator, options: &mut O, run: &mut Run<'_>| {
+        let act = |negotiator: &mut Negotiator, options: &mut O, run: &mut NegotiationContext<'_>| {
             negotiator.handle_timeout(options, run)
         };
         self.run(now, config, act).1
@@ -139,7 +139,7 @@ pub struct Client {
     random: Random,
     lcp: Layer<LcpOptions>,
     supplicant: Option<Supplicant>,
-    ipcp: Option<Layer<CallerIpcp>>,
+    ipcp: Option<Layer<ClientIpcpOptions>>,
     ipv6cp: Option<Layer<Ipv6cpOptions>>,
     /// Starts with the server's first CCP packet.
     ccp: Option<Layer<MppeOptions>>,
@@ -181,7 +181,7 @@ impl Client {
             closed: false,
             events: VecDeque::new(),
         };
-        client.carry_out(now, protocol::LCP, effects);
+        client.apply_effects(now, protocol::LCP, effects);
         client
     }
 
@@ -221,22 +221,22 @@ impl Client {
             return;
         }
         let effects = self.lcp.handle_timeout(now, &self.config);
-        self.carry_out(now, protocol::LCP, effects);
+        self.apply_effects(now, protocol::LCP, effects);
         if let Some(supplicant) = &mut self.supplicant {
             let progress = supplicant.handle_timeout(now);
-            self.handle_progress(now, progress);
+            self.handle_auth_outcome(now, progress);
         }
         if let Some(layer) = &mut self.ccp {
             let effects = layer.handle_timeout(now, &self.config);
-            self.carry_out(now, protocol::CCP, effects);
+            self.apply_effects(now, protocol::CCP, effects);
         }
         if let Some(layer) = &mut self.ipcp {
             let effects = layer.handle_timeout(now, &self.config);
-            self.carry_out(now, protocol::IPCP, effects);
+            self.apply_effects(now, protocol::IPCP, effects);
         }
         if let Some(layer) = &mut self.ipv6cp {
             let effects = layer.handle_timeout(now, &self.config);
-            self.carry_out(now, protocol::IPV6CP, effects);
+            self.apply_effects(now, protocol::IPV6CP, effects);
         }
     }
 
@@ -246,9 +246,9 @@ impl Client {
         self.failed = true;
         if !self.closed {
             let ((), effects) = self.lcp.run(now, &self.config, |lcp, options, run| {
-                lcp.happen(Event::Close, options, run)
+                lcp.handle_event(Event::Close, options, run)
             });
-            self.carry_out(now, protocol::LCP, effects);
+            self.apply_effects(now, protocol::LCP, effects);
         }
     }
 
@@ -271,18 +271,18 @@ impl Client {
         ) {
             (number, Some(supplicant), ..) if number == supplicant.method().protocol() => {
                 let progress = supplicant.handle_packet(&packet, self.random.block());
-                self.handle_progress(now, progress);
+                self.handle_auth_outcome(now, progress);
             }
             (protocol::IPCP, _, Some(layer), _) => {
                 let (fatal, effects) = layer.handle_packet(now, &self.config, &packet);
-                self.carry_out(now, protocol::IPCP, effects);
+                self.apply_effects(now, protocol::IPCP, effects);
                 if let Some(cause) = fatal {
                     self.fail(ClientFailure::Link(cause));
                 }
             }
             (protocol::IPV6CP, _, _, Some(layer)) => {
                 let (fatal, effects) = layer.handle_packet(now, &self.config, &packet);
-                self.carry_out(now, protocol::IPV6CP, effects);
+                self.apply_effects(now, protocol::IPV6CP, effects);
                 // If IPV6CP fails, continue with IPv4 only.
                 self.ipv6cp.take_if(|_| fatal.is_some());
             }
@@ -306,7 +306,7 @@ impl Client {
         // If CCP fails, the server decides whether the link continues.
         effects.extend(layer.handle_packet(now, &self.config, packet).1);
         self.ccp = Some(layer);
-        self.carry_out(now, protocol::CCP, effects);
+        self.apply_effects(now, protocol::CCP, effects);
     }
 
     /// Sends a Protocol-Reject (RFC 1661 §5.7).
@@ -333,11 +333,11 @@ impl Client {
             code::PROTOCOL_REJECT => return self.handle_protocol_reject(packet),
             _ => {}
         }
-        if self.lcp.negotiator.would_leave(packet) {
+        if self.lcp.negotiator.would_leave_opened(packet) {
             self.lcp.options.reset(&self.config);
         }
         let (fatal, effects) = self.lcp.handle_packet(now, &self.config, packet);
-        self.carry_out(now, protocol::LCP, effects);
+        self.apply_effects(now, protocol::LCP, effects);
         if let Some(cause) = fatal {
             self.fail(ClientFailure::Link(cause));
         }
@@ -372,7 +372,7 @@ impl Client {
         }
     }
 
-    fn carry_out(&mut self, now: Duration, number: u16, effects: Vec<Effect>) {
+    fn apply_effects(&mut self, now: Duration, number: u16, effects: Vec<Effect>) {
         for effect in effects {
             match (number, effect) {
                 (_, Effect::Send(packet)) => self.send(number, &packet),
@@ -410,19 +410,19 @@ impl Client {
         };
         let (id, periods) = (self.random.octet(), self.config.max_configure);
         self.supplicant = Some(Supplicant::start(method, self.login.clone(), now, id, periods));
-        self.say();
+        self.send_credentials();
     }
 
-    fn handle_progress(&mut self, now: Duration, progress: Progress) {
+    fn handle_auth_outcome(&mut self, now: Duration, progress: SupplicantOutcome) {
         match progress {
-            Progress::Nothing => {}
-            Progress::Say => self.say(),
+            SupplicantOutcome::Nothing => {}
+            SupplicantOutcome::Say => self.send_credentials(),
             // Some servers send the success reply twice.
-            Progress::Accepted if self.ipcp.is_some() => {}
-            Progress::Accepted => self.enter_network(now),
-            Progress::Refused(text) => self.fail(ClientFailure::Refused(text)),
-            Progress::Unproven => self.fail(ClientFailure::ServerUnproven),
-            Progress::GiveUp => {
+            SupplicantOutcome::Accepted if self.ipcp.is_some() => {}
+            SupplicantOutcome::Accepted => self.enter_network(now),
+            SupplicantOutcome::Refused(text) => self.fail(ClientFailure::Refused(text)),
+            SupplicantOutcome::Unproven => self.fail(ClientFailure::ServerUnproven),
+            SupplicantOutcome::GiveUp => {
                 let method = self.supplicant.as_ref().map(Supplicant::method);
                 self.fail(ClientFailure::Link(Cause::AuthTimeout(method)));
             }
@@ -430,11 +430,11 @@ impl Client {
     }
 
     /// Sends or retransmits the PAP request or CHAP response.
-    fn say(&mut self) {
+    fn send_credentials(&mut self) {
         let Some(supplicant) = &self.supplicant else {
             return;
         };
-        if let Some(packet) = supplicant.said() {
+        if let Some(packet) = supplicant.packet_to_send() {
             let frame = frame::encode(supplicant.method().protocol(), packet);
             self.events.push_back(ClientEvent::Frame(Secret::new(frame)));
         }
@@ -444,9 +444,9 @@ impl Client {
         let method = self.lcp.options.peer().auth;
         self.events.push_back(ClientEvent::Authenticated(method));
         let id = self.random.octet();
-        let (ipcp, effects) = Layer::start(id, CallerIpcp::new(&NO_ADDRESS, None), now, &self.config);
+        let (ipcp, effects) = Layer::start(id, ClientIpcpOptions::new(&NO_ADDRESS, None), now, &self.config);
         self.ipcp = Some(ipcp);
-        self.carry_out(now, protocol::IPCP, effects);
+        self.apply_effects(now, protocol::IPCP, effects);
         // A random identifier must have the universal bit clear (RFC 5072 §4.1).
         let [first, rest @ ..] = self.random.word().to_be_bytes();
         let [a, b, c] = rest;
@@ -457,11 +457,12 @@ impl Client {
         });
         let (ipv6cp, effects) = Layer::start(id, options, now, &self.config);
         self.ipv6cp = Some(ipv6cp);
-        self.carry_out(now, protocol::IPV6CP, effects);
+        self.apply_effects(now, protocol::IPV6CP, effects);
     }
 
     fn ipv4_up(&mut self) {
-        let Some(&CallerIpcp { own, server, .. }) = self.ipcp.as_ref().map(|layer| &layer.options) else {
+        let Some(&ClientIpcpOptions { own, server, .. }) = self.ipcp.as_ref().map(|layer| &layer.options)
+        else {
             return;
         };
         if own.is_unspecified() {

@@ -102,13 +102,13 @@ mod tests {
     /// A valid protocol number has an odd low octet and an even high octet (RFC 1661 §2). Invalid numbers are
     /// still parsed, and the link rejects them like any unsupported protocol.
     #[test]
-    fn s_94_an_invalid_number_is_read_as_it_stands() {
+    fn s_94_invalid_protocol_number_is_parsed_unchanged() {
         let frame = Frame::parse(&[0xff, 0x03, 0x00, 0x20, 1]).unwrap();
         assert_eq!((frame.protocol, frame.information), (0x0020, &[1][..]));
     }
 
     #[test]
-    fn a_frame_is_written_in_the_long_form_and_read_back() {
+    fn frame_round_trips_with_an_uncompressed_header() {
         let octets = encode(0x8021, &[1, 2, 0, 4]);
         assert_eq!(octets, [0xff, 0x03, 0x80, 0x21, 1, 2, 0, 4]);
         assert_eq!(

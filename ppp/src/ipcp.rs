@@ -1,7 +1,7 @@
 //! IPCP negotiation of IPv4 addresses and DNS servers (RFC 1332, RFC 1877).
 //!
 //! The server accepts only the address that was assigned to the peer. It rejects header compression, the
-//! obsolete IP-Addresses option and NBNS servers. [`CallerIpcp`] is the client side, which obtains its
+//! obsolete IP-Addresses option and NBNS servers. [`ClientIpcpOptions`] is the client side, which obtains its
 //! address from the peer.
 
 use std::net::Ipv4Addr;
@@ -9,14 +9,14 @@ use std::net::Ipv4Addr;
 use crate::disconnect_cause::{Cause, Direction};
 use crate::iana::ipcp_option;
 use crate::ncp::Ncp;
-use crate::negotiator::{Answer, OptionHandling};
+use crate::negotiator::{ConfigureReply, OptionHandling};
 use crate::packet::ConfigOption;
 
 /// Maximum number of Naks that prompt the peer to add a missing IP-Address option.
-const ADDRESS_HINTS: u32 = 2;
+const MAX_MISSING_ADDRESS_NAKS: u32 = 2;
 
 /// Maximum number of Rejects for a peer that insists on another address, before IPCP fails.
-const ADDRESS_REJECTS: u32 = 1;
+const MAX_ADDRESS_REJECTS: u32 = 1;
 
 /// The addresses that IPCP negotiates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,7 +54,7 @@ impl IpcpOptions {
     }
 
     /// Returns the value that an option must have, or `None` if the option must be rejected.
-    fn wanted(&self, kind: u8) -> Option<Ipv4Addr> {
+    fn required_value(&self, kind: u8) -> Option<Ipv4Addr> {
         match kind {
             ipcp_option::IP_ADDRESS => Some(self.config.peer),
             ipcp_option::PRIMARY_DNS => self.config.dns[0],
@@ -70,19 +70,19 @@ impl OptionHandling for IpcpOptions {
         if self.announce { vec![address] } else { Vec::new() }
     }
 
-    fn judge(&mut self, options: &[ConfigOption]) -> Result<Answer, Cause> {
+    fn judge(&mut self, options: &[ConfigOption]) -> Result<ConfigureReply, Cause> {
         let rejected: Vec<_> = options
             .iter()
-            .filter(|option| self.wanted(option.kind).is_none())
+            .filter(|option| self.required_value(option.kind).is_none())
             .cloned()
             .collect();
         if !rejected.is_empty() {
-            return Ok(Answer::Reject(rejected));
+            return Ok(ConfigureReply::Reject(rejected));
         }
         let mut wanted = Vec::new();
         for option in options {
             let value = self
-                .wanted(option.kind)
+                .required_value(option.kind)
                 .expect("unwanted kinds were rejected above")
                 .octets();
             if option.value != value {
@@ -93,7 +93,7 @@ impl OptionHandling for IpcpOptions {
             .iter()
             .any(|option| option.kind == ipcp_option::IP_ADDRESS)
         {
-            if self.hints == ADDRESS_HINTS {
+            if self.hints == MAX_MISSING_ADDRESS_NAKS {
                 return Err(self.disagreement());
             }
             self.hints += 1;
@@ -103,9 +103,9 @@ impl OptionHandling for IpcpOptions {
             ));
         }
         Ok(if wanted.is_empty() {
-            Answer::Ack
+            ConfigureReply::Ack
         } else {
-            Answer::Nak(wanted)
+            ConfigureReply::Nak(wanted)
         })
     }
 
@@ -129,7 +129,7 @@ impl OptionHandling for IpcpOptions {
             .iter()
             .any(|option| option.kind == ipcp_option::IP_ADDRESS)
         {
-            if self.rejects == ADDRESS_REJECTS {
+            if self.rejects == MAX_ADDRESS_REJECTS {
                 return Err(Cause::AddressRefused(Ncp::Ipcp));
             }
             self.rejects += 1;
@@ -145,7 +145,7 @@ impl OptionHandling for IpcpOptions {
 /// The client's IPCP negotiation state. The client requests an address, and accepts the server's own address
 /// (RFC 1332 §3.3).
 #[derive(Debug)]
-pub(crate) struct CallerIpcp {
+pub(crate) struct ClientIpcpOptions {
     /// The local address, or 0.0.0.0 until one is assigned.
     pub(crate) own: Ipv4Addr,
     /// Whether the local address is configured, so that no other address is acceptable.
@@ -156,7 +156,7 @@ pub(crate) struct CallerIpcp {
     pub(crate) server: Option<Ipv4Addr>,
 }
 
-impl CallerIpcp {
+impl ClientIpcpOptions {
     /// Starts from the previously negotiated addresses, if any. `fixed` is the required local address.
     pub(crate) fn new(before: &IpcpConfig, fixed: Option<Ipv4Addr>) -> Self {
         Self {
@@ -177,27 +177,29 @@ impl CallerIpcp {
 }
 
 /// Returns the address of an IP-Address option, unless it is 0.0.0.0.
-fn named(option: &ConfigOption) -> Option<Ipv4Addr> {
+fn address_in_option(option: &ConfigOption) -> Option<Ipv4Addr> {
     let octets = option
         .array::<4>()
         .filter(|_| option.kind == ipcp_option::IP_ADDRESS)?;
     Some(Ipv4Addr::from(octets)).filter(|address| !address.is_unspecified())
 }
 
-impl OptionHandling for CallerIpcp {
+impl OptionHandling for ClientIpcpOptions {
     fn request(&self) -> Vec<ConfigOption> {
         let address = ConfigOption::new(ipcp_option::IP_ADDRESS, self.own.octets());
         if self.announce { vec![address] } else { Vec::new() }
     }
 
-    fn judge(&mut self, options: &[ConfigOption]) -> Result<Answer, Cause> {
-        let unnamed = options.iter().filter(|option| named(option).is_none());
+    fn judge(&mut self, options: &[ConfigOption]) -> Result<ConfigureReply, Cause> {
+        let unnamed = options
+            .iter()
+            .filter(|option| address_in_option(option).is_none());
         let refused: Vec<_> = unnamed.cloned().collect();
         if !refused.is_empty() {
-            return Ok(Answer::Reject(refused));
+            return Ok(ConfigureReply::Reject(refused));
         }
-        self.server = options.first().and_then(named);
-        Ok(Answer::Ack)
+        self.server = options.first().and_then(address_in_option);
+        Ok(ConfigureReply::Ack)
     }
 
     fn naked(&mut self, options: &[ConfigOption], exhausted: bool) -> Result<(), Cause> {
@@ -207,7 +209,7 @@ impl OptionHandling for CallerIpcp {
         if exhausted {
             return Err(Cause::NoAgreement(Ncp::Ipcp, Direction::Peer));
         }
-        self.own = options.iter().find_map(named).unwrap_or(self.own);
+        self.own = options.iter().find_map(address_in_option).unwrap_or(self.own);
         Ok(())
     }
 

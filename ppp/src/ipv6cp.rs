@@ -15,19 +15,19 @@ use sha1::{Digest, Sha1};
 use crate::disconnect_cause::{Cause, Direction};
 use crate::iana::ipv6cp_option::INTERFACE_IDENTIFIER;
 use crate::ncp::Ncp;
-use crate::negotiator::{Answer, OptionHandling};
+use crate::negotiator::{ConfigureReply, OptionHandling};
 use crate::packet::ConfigOption;
 
 /// An IPv6 interface identifier. All zeros means no identifier.
 pub type InterfaceId = [u8; 8];
 
-const NONE: InterfaceId = [0; 8];
+const ZERO_ID: InterfaceId = [0; 8];
 
 /// Maximum number of Naks that prompt the peer to add a missing Interface-Identifier option.
-const IDENTIFIER_HINTS: u32 = 2;
+const MAX_MISSING_IDENTIFIER_NAKS: u32 = 2;
 
 /// Maximum number of Rejects for a peer that insists on an unacceptable identifier, before IPV6CP fails.
-const IDENTIFIER_REJECTS: u32 = 1;
+const MAX_IDENTIFIER_REJECTS: u32 = 1;
 
 /// The universal/local bit, which is clear in a locally generated identifier (RFC 5072 §4.1).
 const UNIVERSAL: u8 = 0x02;
@@ -62,7 +62,7 @@ impl Ipv6cpOptions {
             rejects: 0,
         };
         if options.config.fixed && options.config.local == options.config.peer {
-            options.config.local = another(options.config.peer);
+            options.config.local = derive_different_id(options.config.peer);
         }
         options
     }
@@ -72,25 +72,25 @@ impl Ipv6cpOptions {
     }
 
     /// Returns the identifier to suggest to the peer, which is nonzero and differs from the local one.
-    fn offer(&self) -> ConfigOption {
+    fn suggested_identifier(&self) -> ConfigOption {
         let mut id = self.config.peer;
-        if id == NONE || id == self.config.local {
-            id = another(self.config.local);
+        if id == ZERO_ID || id == self.config.local {
+            id = derive_different_id(self.config.local);
         }
         ConfigOption::new(INTERFACE_IDENTIFIER, id)
     }
 
     /// Returns the Nak or Reject for an unacceptable peer identifier. Otherwise stores the identifier and
     /// returns `None`.
-    fn refuse(&mut self, option: &ConfigOption) -> Option<Answer> {
-        let nak = || Some(Answer::Nak(vec![self.offer()]));
+    fn check_peer_identifier(&mut self, option: &ConfigOption) -> Option<ConfigureReply> {
+        let nak = || Some(ConfigureReply::Nak(vec![self.suggested_identifier()]));
         let Some(id) = option.array::<8>() else {
             return nak();
         };
-        if id == NONE && self.config.local == NONE {
-            return Some(Answer::Reject(vec![option.clone()]));
+        if id == ZERO_ID && self.config.local == ZERO_ID {
+            return Some(ConfigureReply::Reject(vec![option.clone()]));
         }
-        if id == NONE || id == self.config.local || (self.config.fixed && id != self.config.peer) {
+        if id == ZERO_ID || id == self.config.local || (self.config.fixed && id != self.config.peer) {
             return nak();
         }
         self.config.peer = id;
@@ -99,7 +99,7 @@ impl Ipv6cpOptions {
 }
 
 /// Derives a different, nonzero identifier from `id`, with the universal bit clear.
-fn another(id: InterfaceId) -> InterfaceId {
+fn derive_different_id(id: InterfaceId) -> InterfaceId {
     let [a, b, c, d, e, f, g, h, ..] = <[u8; 20]>::from(Sha1::digest(id));
     [a & !UNIVERSAL, b, c, d, e, f, g, (h & !1) | (!id[7] & 1)]
 }
@@ -110,7 +110,7 @@ impl OptionHandling for Ipv6cpOptions {
         if self.announce { vec![option] } else { Vec::new() }
     }
 
-    fn judge(&mut self, options: &[ConfigOption]) -> Result<Answer, Cause> {
+    fn judge(&mut self, options: &[ConfigOption]) -> Result<ConfigureReply, Cause> {
         let first = options
             .iter()
             .position(|option| option.kind == INTERFACE_IDENTIFIER);
@@ -121,14 +121,16 @@ impl OptionHandling for Ipv6cpOptions {
             .map(|at| options[at].clone())
             .collect();
         if !rejected.is_empty() {
-            return Ok(Answer::Reject(rejected));
+            return Ok(ConfigureReply::Reject(rejected));
         }
         match first {
-            Some(at) => Ok(self.refuse(&options[at]).unwrap_or(Answer::Ack)),
-            None if self.hints == IDENTIFIER_HINTS => Err(self.disagreement()),
+            Some(at) => Ok(self
+                .check_peer_identifier(&options[at])
+                .unwrap_or(ConfigureReply::Ack)),
+            None if self.hints == MAX_MISSING_IDENTIFIER_NAKS => Err(self.disagreement()),
             None => {
                 self.hints += 1;
-                Ok(Answer::Nak(vec![self.offer()]))
+                Ok(ConfigureReply::Nak(vec![self.suggested_identifier()]))
             }
         }
     }
@@ -144,11 +146,11 @@ impl OptionHandling for Ipv6cpOptions {
             .find(|option| option.kind == INTERFACE_IDENTIFIER)
             .and_then(ConfigOption::array);
         self.config.local = match wanted {
-            Some(id) if id != NONE && id != self.config.peer => id,
-            Some(_) | None => another(self.config.local),
+            Some(id) if id != ZERO_ID && id != self.config.peer => id,
+            Some(_) | None => derive_different_id(self.config.local),
         };
         if self.config.local == self.config.peer {
-            self.config.local = another(self.config.local);
+            self.config.local = derive_different_id(self.config.local);
         }
         Ok(())
     }
@@ -160,7 +162,7 @@ impl OptionHandling for Ipv6cpOptions {
     }
 
     fn nak_becomes_reject(&mut self, _: &[ConfigOption]) -> Result<(), Cause> {
-        if self.rejects == IDENTIFIER_REJECTS {
+        if self.rejects == MAX_IDENTIFIER_REJECTS {
             return Err(Cause::AddressRefused(Ncp::Ipv6cp));
         }
         self.rejects += 1;
@@ -180,14 +182,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn another_identifier_is_not_the_same_nor_zero_nor_universal(id in any::<[u8; 8]>()) {
-            let other = another(id);
-            prop_assert!(other != id && other != NONE && other[0] & UNIVERSAL == 0);
+        fn derived_identifier_is_different_nonzero_and_not_universal(id in any::<[u8; 8]>()) {
+            let other = derive_different_id(id);
+            prop_assert!(other != id && other != ZERO_ID && other[0] & UNIVERSAL == 0);
         }
     }
 
     #[test]
-    fn the_peers_fixed_identifier_is_never_ours() {
+    fn local_identifier_changes_if_it_equals_the_fixed_peer_identifier() {
         let id = [0, 0, 0, 0, 0, 0, 0, 1];
         let config = Ipv6cpConfig {
             local: id,
@@ -195,7 +197,10 @@ mod tests {
             fixed: true,
         };
         let options = Ipv6cpOptions::new(config);
-        assert_eq!(options.offer(), ConfigOption::new(INTERFACE_IDENTIFIER, id));
+        assert_eq!(
+            options.suggested_identifier(),
+            ConfigOption::new(INTERFACE_IDENTIFIER, id)
+        );
         assert_ne!(options.config().local, id);
     }
 }

@@ -35,7 +35,7 @@ mod server_auth;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::auth::{Answered, Authenticator, Verdict};
+use crate::auth::{Authenticator, SentAuthReply, Verdict};
 use crate::disconnect_cause::Cause;
 use crate::frame::Frame;
 use crate::iana::{code, protocol};
@@ -47,12 +47,12 @@ use crate::packet::{Packet, encode_options};
 use crate::proxy::Proxy;
 use crate::random::{Random, Seed};
 
-use commit_gate::Together;
+use commit_gate::CommitDelay;
 pub use config::{Calling, LinkConfig};
-use encryption::Encryption;
-use output::Outputs;
-use phases::{Machine, Phase};
-use reject_rate_limit::Rejections;
+use encryption::MppeState;
+use output::OutputQueue;
+use phases::{Phase, PhaseMachine};
+use reject_rate_limit::RejectRateLimiter;
 
 pub use output::{Counter, OpenLink, OpenNcp, Output, Transition};
 
@@ -71,29 +71,29 @@ pub struct Handed {
 /// A PPP link. It does no I/O: the application supplies frames and the time, and polls for [`Output`].
 #[derive(Debug)]
 pub struct Link {
-    shared: Shared,
+    shared: LinkState,
     /// The negotiation state machine. `None` on an idle open link and on a finished link.
-    machine: Option<Box<Machine>>,
+    machine: Option<Box<PhaseMachine>>,
 }
 
 /// The link state that is kept even while there is no negotiation state machine.
 #[derive(Debug)]
-struct Shared {
+struct LinkState {
     config: Arc<LinkConfig>,
     random: Random,
     /// The link's committed row in the session table. Pending changes are not included.
     row: Option<Box<OpenLink>>,
     keepalive: Keepalive,
-    outputs: Outputs,
+    outputs: OutputQueue,
     /// The last serial number given to a commit or an authentication request.
     serial: u32,
     /// Identifier of our next LCP packet other than a Configure- or Terminate-Request.
     next_id: u8,
     /// The authentication reply, kept here while there is no state machine. It is not stored in the row,
     /// because any retransmitted request arrives within seconds.
-    answered: Option<Box<Answered>>,
-    encryption: Option<Box<Encryption>>,
-    rejections: Rejections,
+    answered: Option<Box<SentAuthReply>>,
+    encryption: Option<Box<MppeState>>,
+    rejections: RejectRateLimiter,
     /// User data has flowed since the link opened.
     data_seen: bool,
     finished: bool,
@@ -108,8 +108,8 @@ impl Link {
         proxy: Option<&Proxy>,
         seed: impl Into<Seed>,
     ) -> Self {
-        let mut shared = Shared::new(config, None, seed.into());
-        let machine = Box::new(Machine::start(now, proxy, &mut shared));
+        let mut shared = LinkState::new(config, None, seed.into());
+        let machine = Box::new(PhaseMachine::start(now, proxy, &mut shared));
         Self {
             shared,
             machine: Some(machine),
@@ -118,7 +118,7 @@ impl Link {
 
     /// Restores an open link from its row. [`Output::Up`] is not reported again.
     pub fn resume(now: Duration, config: Arc<LinkConfig>, row: &OpenLink, seed: impl Into<Seed>) -> Self {
-        let mut shared = Shared::new(config, Some(Box::new(row.clone())), seed.into());
+        let mut shared = LinkState::new(config, Some(Box::new(row.clone())), seed.into());
         shared.keepalive.start(now, &shared.config, &mut shared.random);
         Self {
             shared,
@@ -126,11 +126,12 @@ impl Link {
         }
     }
 
-    /// Lets the first network protocol that is agreed wait up to `patience` for the other one, so that one commit opens both.
-    /// It waits only if the peer is negotiating the other one too. Call this right after [`Self::start`].
+    /// Lets the first network protocol that is agreed wait up to `patience` for the other one, so that one
+    /// commit opens both. It waits only if the peer is negotiating the other one too. Call this right after
+    /// [`Self::start`].
     pub fn open_together(&mut self, patience: Duration) {
         if let Some(machine) = self.machine.as_mut().filter(|_| self.shared.row.is_none()) {
-            machine.together = Together::Within(patience);
+            machine.together = CommitDelay::Within(patience);
         }
     }
 
@@ -243,7 +244,7 @@ impl Link {
     pub fn handed(&self) -> Option<Handed> {
         let machine = self.machine.as_ref()?;
         Some(Handed {
-            id: machine.auth.as_ref()?.judged_id()?,
+            id: machine.auth.as_ref()?.pending_request_id()?,
             sent: encode_options(&machine.options.request()),
             received: encode_options(&machine.options.peer_request()),
         })
@@ -269,19 +270,19 @@ impl Link {
 
     /// Runs `act` on the state machine, which is rebuilt from the row if necessary. Drops the state machine
     /// afterwards if the link is idle.
-    fn with_machine(&mut self, now: Duration, act: impl FnOnce(&mut Machine, &mut Shared)) {
+    fn with_machine(&mut self, now: Duration, act: impl FnOnce(&mut PhaseMachine, &mut LinkState)) {
         let shared = &mut self.shared;
         let mut machine = match self.machine.take() {
             Some(machine) => machine,
-            None => Box::new(Machine::open(shared)),
+            None => Box::new(PhaseMachine::from_row(shared)),
         };
         act(&mut machine, shared);
-        machine.settle(now, shared);
+        machine.reconcile_row(now, shared);
         if shared.finished {
             return;
         }
-        if machine.is_at_rest(shared) {
-            let answered = machine.auth.and_then(Authenticator::into_answered);
+        if machine.is_idle(shared) {
+            let answered = machine.auth.and_then(Authenticator::into_sent_reply);
             shared.answered = answered.map(Box::new);
         } else {
             self.machine = Some(machine);
@@ -289,7 +290,7 @@ impl Link {
     }
 }
 
-impl Shared {
+impl LinkState {
     fn new(config: Arc<LinkConfig>, row: Option<Box<OpenLink>>, seed: Seed) -> Self {
         let mut random = Random::new(seed);
         Self {
@@ -298,11 +299,11 @@ impl Shared {
             random,
             row,
             keepalive: Keepalive::default(),
-            outputs: Outputs::default(),
+            outputs: OutputQueue::default(),
             serial: 0,
             answered: None,
             encryption: None,
-            rejections: Rejections::default(),
+            rejections: RejectRateLimiter::default(),
             data_seen: false,
             finished: false,
         }

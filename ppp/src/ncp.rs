@@ -5,10 +5,10 @@
 
 use crate::disconnect_cause::Cause;
 use crate::iana::protocol;
-use crate::ipcp::{CallerIpcp, IpcpConfig, IpcpOptions};
+use crate::ipcp::{ClientIpcpOptions, IpcpConfig, IpcpOptions};
 use crate::ipv6cp::{Ipv6cpConfig, Ipv6cpOptions};
 use crate::link::Calling;
-use crate::negotiator::{Answer, OptionHandling};
+use crate::negotiator::{ConfigureReply, OptionHandling};
 use crate::packet::ConfigOption;
 
 /// A network control protocol.
@@ -60,7 +60,7 @@ impl NcpConfig {
 #[derive(Debug)]
 pub(crate) enum NcpOptions {
     Ipcp(IpcpOptions),
-    CallerIpcp(CallerIpcp),
+    CallerIpcp(ClientIpcpOptions),
     Ipv6cp(Ipv6cpOptions),
 }
 
@@ -70,7 +70,7 @@ impl NcpOptions {
         match (config, calling) {
             (NcpConfig::Ipcp(config), None) => Self::Ipcp(IpcpOptions::new(*config)),
             (NcpConfig::Ipcp(config), Some(calling)) => {
-                Self::CallerIpcp(CallerIpcp::new(config, calling.address))
+                Self::CallerIpcp(ClientIpcpOptions::new(config, calling.address))
             }
             (NcpConfig::Ipv6cp(config), _) => Self::Ipv6cp(Ipv6cpOptions::new(*config)),
         }
@@ -103,7 +103,7 @@ impl OptionHandling for NcpOptions {
         }
     }
 
-    fn judge(&mut self, options: &[ConfigOption]) -> Result<Answer, Cause> {
+    fn judge(&mut self, options: &[ConfigOption]) -> Result<ConfigureReply, Cause> {
         self.handling().judge(options)
     }
 

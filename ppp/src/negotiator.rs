@@ -13,11 +13,11 @@ use crate::link::LinkConfig;
 use crate::packet::{ConfigOption, HEADER, Packet, encode_options, parse_options};
 
 /// The longest restart period: doubling stops at RFC 1661's default for the restart timer (§4.6).
-pub(crate) const RESTART_CAP: Duration = Duration::from_secs(3);
+pub(crate) const MAX_RESTART_PERIOD: Duration = Duration::from_secs(3);
 
 /// The answer to a Configure-Request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum ConfigureReply {
     Ack,
     /// The options with acceptable values, in the order of the request. Required options that were missing
     /// come last.
@@ -31,7 +31,7 @@ pub(crate) trait OptionHandling {
     /// The options of our next Configure-Request.
     fn request(&self) -> Vec<ConfigOption>;
     /// Returns the reply to the peer's options. An error aborts the protocol.
-    fn judge(&mut self, options: &[ConfigOption]) -> Result<Answer, Cause>;
+    fn judge(&mut self, options: &[ConfigOption]) -> Result<ConfigureReply, Cause>;
     /// Handles a Configure-Nak. `exhausted` is set once the peer has sent more than Max-Failure Naks.
     fn naked(&mut self, options: &[ConfigOption], exhausted: bool) -> Result<(), Cause>;
     /// Handles a Configure-Reject of these local options.
@@ -60,7 +60,7 @@ pub(crate) enum Effect {
 
 /// The reason why a packet was not passed to the automaton.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Trouble {
+pub(crate) enum NegotiationError {
     /// The packet is malformed or matches no request, and is silently dropped (RFC 1661 §5).
     Discard,
     /// The protocol cannot reach agreement.
@@ -68,7 +68,7 @@ pub(crate) enum Trouble {
 }
 
 /// The inputs and collected effects of one call into a negotiator.
-pub(crate) struct Run<'a> {
+pub(crate) struct NegotiationContext<'a> {
     pub(crate) now: Duration,
     pub(crate) config: &'a LinkConfig,
     /// The peer's MRU in octets, which limits the size of a Code-Reject.
@@ -78,7 +78,7 @@ pub(crate) struct Run<'a> {
 
 /// Our last Configure-Request.
 #[derive(Debug)]
-struct Request {
+struct SentRequest {
     id: u8,
     options: Vec<u8>,
     /// Whether a valid reply has arrived. Any further reply is a duplicate.
@@ -95,7 +95,7 @@ pub(crate) struct Negotiator {
     period: Duration,
     deadline: Option<Duration>,
     next_id: u8,
-    request: Option<Request>,
+    request: Option<SentRequest>,
 }
 
 impl Negotiator {
@@ -146,7 +146,7 @@ impl Negotiator {
     }
 
     /// Whether this packet would take the layer out of Opened.
-    pub(crate) fn would_leave(&self, packet: &Packet<'_>) -> bool {
+    pub(crate) fn would_leave_opened(&self, packet: &Packet<'_>) -> bool {
         self.state == State::Opened
             && match packet.code {
                 code::CONFIGURE_REQUEST => parse_options(packet.data).is_ok(),
@@ -164,24 +164,29 @@ impl Negotiator {
     }
 
     /// Starts negotiation with the Open and Up events, because the lower layer is already up.
-    pub(crate) fn start(&mut self, options: &dyn OptionHandling, run: &mut Run<'_>) {
-        self.happen(Event::Open, options, run);
-        self.happen(Event::Up, options, run);
+    pub(crate) fn start(&mut self, options: &dyn OptionHandling, run: &mut NegotiationContext<'_>) {
+        self.handle_event(Event::Open, options, run);
+        self.handle_event(Event::Up, options, run);
     }
 
     /// Restarts negotiation with the Down and Up events. This leaves Opened without replying to any packet
     /// (RFC 1661 §4.4, restart option).
-    pub(crate) fn restart(&mut self, options: &dyn OptionHandling, run: &mut Run<'_>) {
-        self.happen(Event::Down, options, run);
-        self.happen(Event::Up, options, run);
+    pub(crate) fn restart(&mut self, options: &dyn OptionHandling, run: &mut NegotiationContext<'_>) {
+        self.handle_event(Event::Down, options, run);
+        self.handle_event(Event::Up, options, run);
     }
 
     /// Handles an event that was not triggered by a packet.
-    pub(crate) fn happen(&mut self, event: Event, options: &dyn OptionHandling, run: &mut Run<'_>) {
+    pub(crate) fn handle_event(
+        &mut self,
+        event: Event,
+        options: &dyn OptionHandling,
+        run: &mut NegotiationContext<'_>,
+    ) {
         self.step(event, None, options, run);
     }
 
-    pub(crate) fn handle_timeout(&mut self, options: &dyn OptionHandling, run: &mut Run<'_>) {
+    pub(crate) fn handle_timeout(&mut self, options: &dyn OptionHandling, run: &mut NegotiationContext<'_>) {
         if self.deadline.is_none_or(|deadline| run.now < deadline) {
             return;
         }
@@ -190,7 +195,7 @@ impl Negotiator {
         } else {
             Event::Expired
         };
-        self.happen(event, options, run);
+        self.handle_event(event, options, run);
     }
 
     /// Handles a packet from the peer.
@@ -198,12 +203,12 @@ impl Negotiator {
         &mut self,
         packet: &Packet<'_>,
         options: &mut dyn OptionHandling,
-        run: &mut Run<'_>,
-    ) -> Result<(), Trouble> {
+        run: &mut NegotiationContext<'_>,
+    ) -> Result<(), NegotiationError> {
         let event = match packet.code {
             code::CONFIGURE_REQUEST => {
-                let answer = self.judge(packet, options, run.config)?;
-                self.answer(packet, &answer, options, run);
+                let answer = self.evaluate_request(packet, options, run.config)?;
+                self.reply_to_request(packet, &answer, options, run);
                 return Ok(());
             }
             code::CONFIGURE_ACK => self.check_ack(packet)?,
@@ -211,29 +216,29 @@ impl Negotiator {
             code::CONFIGURE_REJECT => self.check_reject(packet, options)?,
             code::TERMINATE_REQUEST => Event::TerminateRequest,
             code::TERMINATE_ACK => Event::TerminateAck,
-            code::CODE_REJECT if packet.data.is_empty() => return Err(Trouble::Discard),
+            code::CODE_REJECT if packet.data.is_empty() => return Err(NegotiationError::Discard),
             code::CODE_REJECT if rejects_basic_code(packet) => Event::FatalReject,
             code::CODE_REJECT => Event::TolerableReject,
             _ => Event::UnknownCode,
         };
-        self.step(event, Some((packet, &Answer::Ack)), options, run);
+        self.step(event, Some((packet, &ConfigureReply::Ack)), options, run);
         Ok(())
     }
 
     /// Determines the reply to a Configure-Request. After Max-Failure Naks, a Nak becomes a Reject
     /// (RFC 1661 §4.6).
-    pub(crate) fn judge(
+    pub(crate) fn evaluate_request(
         &mut self,
         packet: &Packet<'_>,
         options: &mut dyn OptionHandling,
         config: &LinkConfig,
-    ) -> Result<Answer, Trouble> {
-        let requested = parse_options(packet.data).map_err(|_| Trouble::Discard)?;
+    ) -> Result<ConfigureReply, NegotiationError> {
+        let requested = parse_options(packet.data).map_err(|_| NegotiationError::Discard)?;
         if !self.is_negotiating() {
-            return Ok(Answer::Ack);
+            return Ok(ConfigureReply::Ack);
         }
-        let answer = options.judge(&requested).map_err(Trouble::Fatal)?;
-        let Answer::Nak(wanted) = &answer else {
+        let answer = options.judge(&requested).map_err(NegotiationError::Fatal)?;
+        let ConfigureReply::Nak(wanted) = &answer else {
             return Ok(answer);
         };
         if self.naks_sent < config.max_failure {
@@ -244,23 +249,25 @@ impl Negotiator {
             .filter(|option| wanted.iter().any(|other| other.kind == option.kind))
             .collect();
         if refused.is_empty() {
-            return Err(Trouble::Fatal(options.disagreement()));
+            return Err(NegotiationError::Fatal(options.disagreement()));
         }
-        options.nak_becomes_reject(&refused).map_err(Trouble::Fatal)?;
-        Ok(Answer::Reject(refused))
+        options
+            .nak_becomes_reject(&refused)
+            .map_err(NegotiationError::Fatal)?;
+        Ok(ConfigureReply::Reject(refused))
     }
 
     /// Passes an evaluated Configure-Request to the automaton, which sends the reply.
-    pub(crate) fn answer(
+    pub(crate) fn reply_to_request(
         &mut self,
         packet: &Packet<'_>,
-        answer: &Answer,
+        answer: &ConfigureReply,
         options: &dyn OptionHandling,
-        run: &mut Run<'_>,
+        run: &mut NegotiationContext<'_>,
     ) {
         let event = match answer {
-            Answer::Ack => Event::GoodRequest,
-            Answer::Nak(_) | Answer::Reject(_) => Event::BadRequest,
+            ConfigureReply::Ack => Event::GoodRequest,
+            ConfigureReply::Nak(_) | ConfigureReply::Reject(_) => Event::BadRequest,
         };
         self.step(event, Some((packet, answer)), options, run);
     }
@@ -276,17 +283,17 @@ impl Negotiator {
     /// Returns the last sent Configure-Request, if `packet` is the first reply to it. Later replies are
     /// discarded. Otherwise a peer that acknowledges both copies of a retransmitted request would take an
     /// open layer down.
-    fn outstanding(&mut self, packet: &Packet<'_>) -> Result<&mut Request, Trouble> {
+    fn outstanding_request(&mut self, packet: &Packet<'_>) -> Result<&mut SentRequest, NegotiationError> {
         match &mut self.request {
             Some(request) if request.id == packet.id && !request.answered => Ok(request),
-            Some(_) | None => Err(Trouble::Discard),
+            Some(_) | None => Err(NegotiationError::Discard),
         }
     }
 
-    fn check_ack(&mut self, packet: &Packet<'_>) -> Result<Event, Trouble> {
-        let request = self.outstanding(packet)?;
+    fn check_ack(&mut self, packet: &Packet<'_>) -> Result<Event, NegotiationError> {
+        let request = self.outstanding_request(packet)?;
         if request.options != packet.data {
-            return Err(Trouble::Discard);
+            return Err(NegotiationError::Discard);
         }
         request.answered = true;
         Ok(Event::Ack)
@@ -297,12 +304,14 @@ impl Negotiator {
         packet: &Packet<'_>,
         options: &mut dyn OptionHandling,
         config: &LinkConfig,
-    ) -> Result<Event, Trouble> {
-        let wanted = parse_options(packet.data).map_err(|_| Trouble::Discard)?;
-        self.outstanding(packet)?.answered = true;
+    ) -> Result<Event, NegotiationError> {
+        let wanted = parse_options(packet.data).map_err(|_| NegotiationError::Discard)?;
+        self.outstanding_request(packet)?.answered = true;
         self.naks_received = self.naks_received.saturating_add(1);
         let exhausted = self.naks_received > config.max_failure;
-        options.naked(&wanted, exhausted).map_err(Trouble::Fatal)?;
+        options
+            .naked(&wanted, exhausted)
+            .map_err(NegotiationError::Fatal)?;
         Ok(Event::NakOrReject)
     }
 
@@ -313,25 +322,25 @@ impl Negotiator {
         &mut self,
         packet: &Packet<'_>,
         options: &mut dyn OptionHandling,
-    ) -> Result<Event, Trouble> {
-        let refused = parse_options(packet.data).map_err(|_| Trouble::Discard)?;
-        let request = self.outstanding(packet)?;
+    ) -> Result<Event, NegotiationError> {
+        let refused = parse_options(packet.data).map_err(|_| NegotiationError::Discard)?;
+        let request = self.outstanding_request(packet)?;
         let asked = parse_options(&request.options).expect("our own request is well formed");
         let mut rest = asked.iter();
         if refused.is_empty() || !refused.iter().all(|option| rest.any(|own| own == option)) {
-            return Err(Trouble::Discard);
+            return Err(NegotiationError::Discard);
         }
         request.answered = true;
-        options.rejected(&refused).map_err(Trouble::Fatal)?;
+        options.rejected(&refused).map_err(NegotiationError::Fatal)?;
         Ok(Event::NakOrReject)
     }
 
     fn step(
         &mut self,
         event: Event,
-        trigger: Option<(&Packet<'_>, &Answer)>,
+        trigger: Option<(&Packet<'_>, &ConfigureReply)>,
         options: &dyn OptionHandling,
-        run: &mut Run<'_>,
+        run: &mut NegotiationContext<'_>,
     ) {
         // Ignore an illegal transition. At worst, the peer's timing caused it.
         let Some((actions, next)) = transition(self.state, event) else {
@@ -399,16 +408,16 @@ impl Negotiator {
         }
     }
 
-    /// Starts the restart timer and decrements the restart counter. The period doubles up to [`RESTART_CAP`].
+    /// Starts the restart timer and decrements the restart counter. The period doubles up to [`MAX_RESTART_PERIOD`].
     fn start_timer(&mut self, now: Duration) {
         self.restarts_left = self.restarts_left.saturating_sub(1);
         self.deadline = Some(now + self.period);
-        self.period = (self.period * 2).min(RESTART_CAP.max(self.period));
+        self.period = (self.period * 2).min(MAX_RESTART_PERIOD.max(self.period));
     }
 
     /// Sends a Configure-Request. A retransmission keeps its identifier, so that a late reply to the first
     /// copy is still valid.
-    fn send_request(&mut self, options: &dyn OptionHandling, run: &mut Run<'_>) {
+    fn send_request(&mut self, options: &dyn OptionHandling, run: &mut NegotiationContext<'_>) {
         let octets = encode_options(&options.request());
         let id = match &self.request {
             Some(request) if !request.answered && request.options == octets => request.id,
@@ -419,7 +428,7 @@ impl Negotiator {
             id,
             data: &octets,
         });
-        self.request = Some(Request {
+        self.request = Some(SentRequest {
             id,
             options: octets,
             answered: false,
@@ -427,11 +436,15 @@ impl Negotiator {
         self.start_timer(run.now);
     }
 
-    fn send_answer(&mut self, trigger: Option<(&Packet<'_>, &Answer)>, run: &mut Run<'_>) {
+    fn send_answer(
+        &mut self,
+        trigger: Option<(&Packet<'_>, &ConfigureReply)>,
+        run: &mut NegotiationContext<'_>,
+    ) {
         let (packet, answer) = trigger.expect("only a Configure-Request asks for an answer");
         let id = packet.id;
         match answer {
-            Answer::Ack => {
+            ConfigureReply::Ack => {
                 self.naks_sent = 0;
                 run.send(Packet {
                     code: code::CONFIGURE_ACK,
@@ -439,7 +452,7 @@ impl Negotiator {
                     data: packet.data,
                 });
             }
-            Answer::Nak(options) => {
+            ConfigureReply::Nak(options) => {
                 self.naks_sent += 1;
                 run.send(Packet {
                     code: code::CONFIGURE_NAK,
@@ -447,7 +460,7 @@ impl Negotiator {
                     data: &encode_options(options),
                 });
             }
-            Answer::Reject(options) => {
+            ConfigureReply::Reject(options) => {
                 run.send(Packet {
                     code: code::CONFIGURE_REJECT,
                     id,
@@ -457,7 +470,11 @@ impl Negotiator {
         }
     }
 
-    fn send_code_reject(&mut self, trigger: Option<(&Packet<'_>, &Answer)>, run: &mut Run<'_>) {
+    fn send_code_reject(
+        &mut self,
+        trigger: Option<(&Packet<'_>, &ConfigureReply)>,
+        run: &mut NegotiationContext<'_>,
+    ) {
         let (packet, _) = trigger.expect("only a packet asks for a Code-Reject");
         let mut rejected = packet.encode();
         rejected.truncate(usize::from(run.peer_mru).saturating_sub(HEADER));
@@ -470,7 +487,7 @@ impl Negotiator {
     }
 }
 
-impl Run<'_> {
+impl NegotiationContext<'_> {
     fn send(&mut self, packet: Packet<'_>) {
         self.effects.push(Effect::Send(packet.encode()));
     }

@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn s_111_option_of_length_zero_or_one_or_beyond_the_packet_spoils_the_packet() {
+    fn s_111_option_with_invalid_length_invalidates_the_packet() {
         for (octets, want) in [
             (
                 &[1, 0, 5, 6][..],
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn too_many_options_spoil_the_packet() {
+    fn too_many_options_invalidate_the_packet() {
         assert_eq!(
             parse_options(&[7, 2].repeat(MAX_OPTIONS)).map(|all| all.len()),
             Ok(MAX_OPTIONS)

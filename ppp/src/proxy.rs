@@ -7,9 +7,9 @@
 
 use crate::auth::{AuthMethod, AuthRequest, Credential, MAX_NAME};
 use crate::iana::{lcp_option, proxy_authen_type};
-use crate::lcp::options::{LcpOptions, MIN_MRU, Side};
+use crate::lcp::options::{LcpOptions, LcpParams, MIN_MRU};
 use crate::link::LinkConfig;
-use crate::negotiator::{Answer, OptionHandling};
+use crate::negotiator::{ConfigureReply, OptionHandling};
 use crate::packet::parse_options;
 use crate::random::Random;
 use crate::secret::Secret;
@@ -39,12 +39,12 @@ pub struct Proxy {
 impl Proxy {
     /// Returns the LCP options that the LAC negotiated, if they are acceptable under `config`.
     pub(crate) fn lcp(&self, config: &LinkConfig, random: Random) -> Option<LcpOptions> {
-        let (ours, auth) = accept_ours(self.last_sent.as_deref()?, config)?;
+        let (ours, auth) = validate_sent_options(self.last_sent.as_deref()?, config)?;
         let received = parse_options(self.last_received.as_deref()?).ok()?;
-        let mut options = LcpOptions::agreed(config, random, ours, Side::default(), auth);
+        let mut options = LcpOptions::agreed(config, random, ours, LcpParams::default(), auth);
         match options.judge(&received) {
-            Ok(Answer::Ack) => Some(options),
-            Ok(Answer::Nak(_) | Answer::Reject(_)) | Err(_) => None,
+            Ok(ConfigureReply::Ack) => Some(options),
+            Ok(ConfigureReply::Nak(_) | ConfigureReply::Reject(_)) | Err(_) => None,
         }
     }
 
@@ -75,8 +75,8 @@ impl Proxy {
 
 /// Validates the options that the LAC sent on behalf of the LNS. Each must be one that the LNS could have
 /// sent.
-fn accept_ours(octets: &[u8], config: &LinkConfig) -> Option<(Side, Option<AuthMethod>)> {
-    let (mut ours, mut auth) = (Side::default(), None);
+fn validate_sent_options(octets: &[u8], config: &LinkConfig) -> Option<(LcpParams, Option<AuthMethod>)> {
+    let (mut ours, mut auth) = (LcpParams::default(), None);
     for option in parse_options(octets).ok()? {
         match option.kind {
             lcp_option::MRU => {

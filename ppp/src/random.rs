@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn every_octet_of_the_seed_counts_and_none_is_shown() {
+    fn every_seed_byte_affects_the_output_and_debug_hides_the_seed() {
         let zero = Random::new([0; 16]).block();
         for at in 0..16 {
             let mut seed = [0; 16];

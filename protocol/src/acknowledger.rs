@@ -52,7 +52,7 @@ impl<'a> Acknowledger<'a> {
 
     /// Checks the version, the tunnel ID and the digest of a datagram. The caller checks its source.
     pub fn read(&self, datagram: &[u8]) -> Option<Sequenced> {
-        let header = self.authentic(datagram)?;
+        let header = self.validated_header(datagram)?;
         let kind = header.message_type().filter(|kind| *kind != ACK)?;
         Some(Sequenced {
             ns: header.ns,
@@ -63,7 +63,7 @@ impl<'a> Acknowledger<'a> {
 
     /// Returns the header if the datagram is a valid control message of this tunnel, including a ZLB or an
     /// ACK.
-    pub(crate) fn authentic<'d>(&self, datagram: &'d [u8]) -> Option<Header<'d>> {
+    pub(crate) fn validated_header<'d>(&self, datagram: &'d [u8]) -> Option<Header<'d>> {
         let header = Header::decode(datagram).ok()??;
         let is_authentic = match self.v3 {
             None => header.version == header::VERSION && header.id >> u16::BITS == self.local.get().into(),

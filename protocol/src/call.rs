@@ -89,8 +89,8 @@ pub(crate) fn transition(
     match (direction, role) {
         (Direction::Incoming, CallRole::Lns) => lns::transition(state, input),
         (Direction::Incoming, CallRole::Lac) => lac::transition(state, input),
-        (Direction::Outgoing, CallRole::Lns) => outgoing::at_lns(state, input),
-        (Direction::Outgoing, CallRole::Lac) => outgoing::at_lac(state, input),
+        (Direction::Outgoing, CallRole::Lns) => outgoing::lns_transition(state, input),
+        (Direction::Outgoing, CallRole::Lac) => outgoing::lac_transition(state, input),
     }
 }
 
@@ -239,7 +239,7 @@ mod tests {
     ];
 
     #[test]
-    fn a_call_is_small() {
+    fn call_fits_in_40_bytes() {
         assert!(size_of::<Call>() <= 40, "{}", size_of::<Call>());
     }
 }

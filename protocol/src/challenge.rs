@@ -34,14 +34,14 @@ mod tests {
     const IN_SCCCN: Response = *b"\x6a\x59\xc6\x70\xd4\x86\xac\xf7\xf9\x62\x71\x69\x5c\x68\x74\xf8";
 
     #[test]
-    fn vectors() {
+    fn responses_match_the_test_vectors() {
         let secret = Secret::new("tunnel-secret");
         assert_eq!(response(MessageType::Sccrp, &secret, &CHALLENGE), IN_SCCRP);
         assert_eq!(response(MessageType::Scccn, &secret, &CHALLENGE), IN_SCCCN);
     }
 
     #[test]
-    fn verify_tells_right_from_wrong_and_from_mirrored() {
+    fn verify_rejects_a_wrong_secret_and_a_reflected_response() {
         let secret = Secret::new("tunnel-secret");
         assert!(verify(MessageType::Scccn, &secret, &CHALLENGE, &IN_SCCCN));
         assert!(!verify(MessageType::Scccn, &secret, &CHALLENGE, &IN_SCCRP));

@@ -13,17 +13,17 @@ mod tests;
 
 use std::time::Duration;
 
-use receiver::{Early, Receiver};
+use receiver::{OutOfOrderMessage, Receiver};
 use thiserror::Error;
 
 use crate::header::{ControlHeader, HeaderError};
 use crate::ids::{SessionId, TunnelId};
-pub(crate) use sender::NoAnswer;
+pub(crate) use sender::RetransmitsExhausted;
 use sender::Sender;
 
 /// The retransmission settings.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Timing {
+pub(crate) struct RetransmitTiming {
     /// The delay before the first retransmission. It doubles for each further one.
     pub(crate) first: Duration,
     /// The maximum delay.
@@ -32,7 +32,7 @@ pub(crate) struct Timing {
     pub(crate) max_retransmits: u32,
 }
 
-impl Timing {
+impl RetransmitTiming {
     /// Returns the delay that follows the given number of retransmissions.
     fn interval(&self, retransmissions: u32) -> Duration {
         self.first
@@ -95,12 +95,12 @@ pub struct Progress {
 pub(crate) struct Channel {
     sender: Sender,
     receiver: Receiver,
-    timing: Timing,
+    timing: RetransmitTiming,
 }
 
 impl Channel {
     /// Creates a channel whose sequence numbers start at 0.
-    pub(crate) fn new(timing: Timing, own_window: u16, peer_window: u16) -> Self {
+    pub(crate) fn new(timing: RetransmitTiming, own_window: u16, peer_window: u16) -> Self {
         Self {
             sender: Sender::new(peer_window),
             receiver: Receiver::new(own_window, 0),
@@ -111,7 +111,7 @@ impl Channel {
     /// Restores a stored channel. The last acknowledgement may never have been sent, so it is repeated
     /// immediately.
     pub(crate) fn restore(
-        timing: Timing,
+        timing: RetransmitTiming,
         own_window: u16,
         peer_window: u16,
         progress: Progress,
@@ -181,7 +181,7 @@ impl Channel {
     }
 
     /// Classifies a message by its Ns. Must not be called for a ZLB. After `Deliver`, the caller must drain
-    /// [`Self::next_early`].
+    /// [`Self::next_buffered`].
     pub(crate) fn receive(
         &mut self,
         ns: u16,
@@ -199,8 +199,8 @@ impl Channel {
         self.sender.assume_sent(ns);
     }
 
-    pub(crate) fn next_early(&mut self) -> Option<Early> {
-        self.receiver.next_early()
+    pub(crate) fn next_buffered(&mut self) -> Option<OutOfOrderMessage> {
+        self.receiver.next_buffered()
     }
 
     /// Returns the next datagram to send: a queued message, or else a ZLB to `peer` if an acknowledgement is
@@ -211,7 +211,7 @@ impl Channel {
             self.receiver.acknowledgement_sent();
             return Some(message);
         }
-        if !self.receiver.owes_acknowledgement() {
+        if !self.receiver.has_pending_ack() {
             return None;
         }
         self.receiver.acknowledgement_sent();
@@ -228,7 +228,7 @@ impl Channel {
         self.sender.poll_timeout()
     }
 
-    pub(crate) fn handle_timeout(&mut self, now: Duration) -> Result<(), NoAnswer> {
+    pub(crate) fn handle_timeout(&mut self, now: Duration) -> Result<(), RetransmitsExhausted> {
         self.sender.handle_timeout(now, &self.timing)
     }
 }

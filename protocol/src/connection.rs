@@ -72,7 +72,7 @@ pub struct Connection {
     /// Whether OCRQs are reported to the application instead of being refused.
     reports_outgoing_calls: bool,
     events: VecDeque<ExtendedEvent>,
-    v3: Option<Box<v3::V3>>,
+    v3: Option<Box<v3::V3State>>,
 }
 
 /// Omits the queues, because a message from the peer may contain a password.
@@ -101,11 +101,11 @@ impl Connection {
             return Err(Refusal::new(local, sccrq.assigned_tunnel_id, result));
         }
         let mut connection = Self::new(settings, now, local, Peer::from(sccrq));
-        connection.answer(now, sccrq);
+        connection.accept_sccrq(now, sccrq);
         Ok(connection)
     }
 
-    fn answer(&mut self, now: Duration, sccrq: &Sccrq) {
+    fn accept_sccrq(&mut self, now: Duration, sccrq: &Sccrq) {
         self.peer_challenge = sccrq.challenge.clone();
         let delivery = self.channel.receive(0, None, &[]);
         debug_assert_eq!(delivery, Ok(Delivery::Deliver));
@@ -187,7 +187,7 @@ impl Connection {
     /// Handles a control datagram. The caller must have checked that it is for this tunnel and comes from the
     /// tunnel's peer.
     pub fn handle_input(&mut self, now: Duration, datagram: &[u8]) -> Result<(), DropReason> {
-        let v3::Admitted {
+        let v3::ValidatedMessage {
             ns,
             nr,
             session,
@@ -208,7 +208,7 @@ impl Connection {
             Delivery::Duplicate | Delivery::Early => {}
             Delivery::Deliver => {
                 self.deliver(now, session, body);
-                while let Some(early) = self.channel.next_early() {
+                while let Some(early) = self.channel.next_buffered() {
                     self.deliver(now, early.session, &early.body);
                 }
             }
@@ -238,7 +238,7 @@ impl Connection {
         self.events.pop_front()
     }
 
-    fn tell(&mut self, event: Event) {
+    fn push_event(&mut self, event: Event) {
         self.events.push_back(ExtendedEvent::Basic(event));
     }
 
@@ -298,15 +298,15 @@ impl Connection {
             Action::Nothing => {}
             Action::SendSccrq => {
                 let sccrq = self.settings.sccrq(self.local);
-                self.send_first(Message::Sccrq(sccrq));
+                self.send_setup_message(Message::Sccrq(sccrq));
             }
             Action::SendSccrp => self.send_sccrp(),
             Action::SendScccnAndOpen => {
                 let response = self.take_response(MessageType::Scccn);
-                self.send_first(Message::Scccn(Scccn { response }));
-                self.open(now);
+                self.send_setup_message(Message::Scccn(Scccn { response }));
+                self.on_established(now);
             }
-            Action::Open => self.open(now),
+            Action::Open => self.on_established(now),
             Action::SendStopCcn => {
                 self.send_stop(&reason);
                 self.end(now, before, reason);
@@ -318,7 +318,7 @@ impl Connection {
     fn send_sccrp(&mut self) {
         let mut sccrp = self.settings.sccrp(self.local);
         sccrp.response = self.take_response(MessageType::Sccrp);
-        self.send_first(Message::Sccrp(sccrp));
+        self.send_setup_message(Message::Sccrp(sccrp));
     }
 
     /// Computes the response to the peer's challenge, if it sent one.
@@ -331,9 +331,9 @@ impl Connection {
     }
 
     /// Reports the tunnel as established, and sends the requests of calls that waited for it.
-    fn open(&mut self, now: Duration) {
+    fn on_established(&mut self, now: Duration) {
         self.deadline = None;
-        self.tell(Event::Established);
+        self.push_event(Event::Established);
         for local in self.calls.in_state(CallState::WaitTunnel) {
             self.step_call(now, local, CallInput::TunnelOpen, CallEnd::Peer(None));
         }
@@ -360,18 +360,18 @@ impl Connection {
             State::WaitCtlReply | State::WaitCtlConn | State::Established => {
                 self.calls.clear();
                 self.deadline = Some(now + RETENTION);
-                self.tell(Event::Closed(reason));
+                self.push_event(Event::Closed(reason));
             }
             State::Idle | State::Closing | State::Closed => {}
         }
         if self.is_finished() {
             self.deadline = None;
-            self.tell(Event::Finished);
+            self.push_event(Event::Finished);
         }
     }
 
     /// Queues a tunnel setup message. The queue cannot be full at that stage.
-    fn send_first(&mut self, message: Message) {
+    fn send_setup_message(&mut self, message: Message) {
         self.send(None, &message).expect("a new channel's queue has room");
     }
 
@@ -431,12 +431,12 @@ impl Connection {
     }
 }
 
-fn admit_v2(datagram: &[u8]) -> Result<v3::Admitted<'_>, DropReason> {
+fn admit_v2(datagram: &[u8]) -> Result<v3::ValidatedMessage<'_>, DropReason> {
     let Packet::Control(packet) = header::decode(datagram)? else {
         return Err(DropReason::NotControl);
     };
     let ControlHeader { session, ns, nr, .. } = packet.header;
-    Ok(v3::Admitted {
+    Ok(v3::ValidatedMessage {
         ns,
         nr,
         session,

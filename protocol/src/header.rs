@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn zlb_octets_and_value_both_ways() {
+    fn zlb_round_trips() {
         let header = ControlHeader {
             tunnel: TunnelId::new(0x1001),
             session: None,
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn a_data_message_in_one_piece() {
+    fn data_message_is_built_up_to_the_maximum_length() {
         let tunnel = TunnelId::new(0x2002).expect("not 0");
         let session = SessionId::new(0x4004).expect("not 0");
         let header = DataHeader::short(tunnel, session);
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn s_3_control_needs_l_and_s_and_refuses_o() {
+    fn s_3_control_header_needs_l_and_s_bits_and_no_o_bit() {
         for first in [0x88, 0xc0, 0x80, 0xca] {
             let mut datagram = ZLB;
             datagram[0] = first;
@@ -403,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn s_4_length_field_rules() {
+    fn s_4_length_field_is_validated() {
         let mut datagram = ZLB.to_vec();
         datagram[3] = 13;
         assert_eq!(
@@ -439,7 +439,7 @@ mod tests {
     }
 
     #[test]
-    fn s_6_offset_rules() {
+    fn s_6_offset_padding_is_validated_and_skipped() {
         let beyond = [0x02, 0x02, 0x00, 0x01, 0x00, 0x02, 0x00, 0x02, 0xaa];
         assert_eq!(decode(&beyond), Err(HeaderError::Offset { offset: 2 }));
         let zero = [0x02, 0x02, 0x00, 0x01, 0x00, 0x02, 0x00, 0x00, 0xaa];
@@ -449,7 +449,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_ids_are_named_and_not_judged() {
+    fn decoder_returns_unknown_ids_without_checking_them() {
         // The decoder has no tunnel table. The caller drops messages with unknown IDs.
         assert_eq!(control(&ZLB).header.tunnel, TunnelId::new(0x1001));
     }
@@ -466,7 +466,7 @@ mod tests {
     }
 
     #[test]
-    fn data_headers_of_every_form_both_ways() {
+    fn data_header_round_trips_with_all_flag_combinations() {
         let tunnel = TunnelId::new(0x2002).expect("not zero");
         let session = SessionId::new(0x4004).expect("not zero");
         for form in 0..16u8 {

@@ -36,8 +36,8 @@ pub use digest::{Algorithm, DigestError, Secrets};
 pub(crate) use encode::Encoder;
 pub use opening::{First, Opening, Rejection, Request};
 pub use pseudowire::Pseudowire;
-pub(crate) use pseudowire::id;
-pub(crate) use pseudowire_table::Wires;
+pub(crate) use pseudowire::nonzero_id;
+pub(crate) use pseudowire_table::PseudowireTable;
 
 use crate::ids::SessionIds;
 

@@ -8,11 +8,11 @@ use holdfast_protocol::avp::{Accm, CallErrors, ResultCode};
 use holdfast_protocol::message::*;
 use holdfast_protocol::*;
 use support::scripted::*;
-use support::{CLEAN, Pair, answer_id, dial, session};
+use support::{CLEAN, ConnectionPair, dial, lns_session_id, session};
 
 const SERIAL: (bool, u16, u16, &[u8]) = (true, 0, 15, &[0, 0, 0, 1]);
 
-fn closed_locally(events: &[Event], local: u16) -> ResultCode {
+fn local_close_result(events: &[Event], local: u16) -> ResultCode {
     let found = events.iter().find_map(|event| match event {
         Event::CallClosed {
             local: Some(id),
@@ -25,38 +25,38 @@ fn closed_locally(events: &[Event], local: u16) -> ResultCode {
 }
 
 #[test]
-fn s_39_a_repeated_icrq_makes_one_session() {
-    let mut lns = Scripted::open();
+fn s_39_retransmitted_icrq_creates_one_session() {
+    let mut lns = ScriptedPeer::open();
     let ns = lns.ns;
-    assert_eq!(icrp_id(&lns.offer(0x3003, 0x4004)), Some((0x3003, 0x4004)));
+    assert_eq!(icrp_id(&lns.request_call(0x3003, 0x4004)), Some((0x3003, 0x4004)));
     let again = body(10, &[(true, 0, 14, &[0x30, 0x03]), SERIAL]);
-    assert!(only_acknowledged(&lns.send_numbered(ns, None, &again), ns + 1));
+    assert!(only_acknowledged(&lns.send_with_ns(ns, None, &again), ns + 1));
     assert_eq!(lns.events(), []);
     assert_eq!(lns.connection.call_count(), 1);
 }
 
 #[test]
-fn s_70_an_icrq_before_the_tunnel_is_open() {
-    let mut lns = Scripted::lns(plain(), &sccrq()).expect("acceptable");
+fn s_70_icrq_before_scccn_is_an_error_unless_reordered() {
+    let mut lns = ScriptedPeer::lns(settings_without_secret(), &sccrq()).expect("acceptable");
     lns.drain();
     // An out-of-order ICRQ is buffered, because the SCCCN may only be delayed.
     let early = body(10, &[(true, 0, 14, &[0x30, 0x03]), SERIAL]);
-    assert_eq!(lns.send_numbered(2, None, &early), []);
+    assert_eq!(lns.send_with_ns(2, None, &early), []);
     lns.send(None, &Message::Scccn(Scccn { response: None }));
     assert!(matches!(
         lns.events()[..],
         [Event::Established, Event::CallRequested { .. }]
     ));
     // An in-order ICRQ before the SCCCN is an error.
-    let mut lns = Scripted::lns(plain(), &sccrq()).expect("acceptable");
+    let mut lns = ScriptedPeer::lns(settings_without_secret(), &sccrq()).expect("acceptable");
     lns.drain();
-    assert_eq!(stopped(&lns.send(None, &icrq(0x3003))), (7, Some(0)));
+    assert_eq!(expect_stopccn(&lns.send(None, &icrq(0x3003))), (7, Some(0)));
 }
 
 #[test]
-fn s_71_an_icrq_that_names_no_session_is_acknowledged_and_ignored() {
+fn s_71_icrq_without_session_id_is_acknowledged_and_ignored() {
     for avps in [&[SERIAL][..], &[(true, 0, 14, &[0, 0]), SERIAL]] {
-        let mut lns = Scripted::open();
+        let mut lns = ScriptedPeer::open();
         let ns = lns.ns;
         assert!(only_acknowledged(&lns.send_body(None, &body(10, avps)), ns + 1));
         assert!(matches!(lns.events()[..], [Event::Fault(_)]));
@@ -64,12 +64,12 @@ fn s_71_an_icrq_that_names_no_session_is_acknowledged_and_ignored() {
 }
 
 #[test]
-fn s_72_an_id_given_to_a_new_call_ends_the_old_one() {
-    let mut lns = Scripted::with_call(true);
+fn s_72_reused_peer_session_id_ends_the_old_call() {
+    let mut lns = ScriptedPeer::with_call(true);
     let sent = lns.send(None, &icrq(0x3003));
     // The header's session ID is 0, so the peer looks up the old call by our ID. The peer's own ID would
     // match the new call.
-    assert_eq!(disconnected(&sent), (0, 2, Some(5)));
+    assert_eq!(expect_cdn(&sent), (0, 2, Some(5)));
     let Some(Message::Cdn(cdn)) = &sent[0].message else {
         panic!()
     };
@@ -95,15 +95,15 @@ fn s_72_an_id_given_to_a_new_call_ends_the_old_one() {
 }
 
 #[test]
-fn s_73_an_icrq_with_a_session_id_is_taken() {
-    let mut lns = Scripted::open();
+fn s_73_icrq_with_nonzero_header_session_id_is_accepted() {
+    let mut lns = ScriptedPeer::open();
     lns.send(Some(99), &icrq(0x3003));
     assert!(matches!(lns.events()[..], [Event::CallRequested { .. }]));
 }
 
 #[test]
-fn s_74_an_iccn_for_no_session_is_acknowledged_and_ignored() {
-    let mut lns = Scripted::open();
+fn s_74_iccn_for_unknown_session_is_acknowledged_and_ignored() {
+    let mut lns = ScriptedPeer::open();
     for session in [None, Some(0x4004)] {
         let ns = lns.ns;
         assert!(only_acknowledged(&lns.send(session, &iccn()), ns + 1));
@@ -119,37 +119,34 @@ fn s_75_an_iccn_without_speed_or_framing_clears_the_call() {
         ([speed], "AVP 0/19 is missing"),
         ([framing], "AVP 0/24 is missing"),
     ] {
-        let mut lns = Scripted::with_call(false);
+        let mut lns = ScriptedPeer::with_call(false);
         let sent = lns.send_body(Some(0x4004), &body(12, &avps));
-        assert_eq!(disconnected(&sent), (0x3003, 2, Some(6)));
-        assert_eq!(closed_locally(&lns.events(), 0x4004).text, missing.as_bytes());
+        assert_eq!(expect_cdn(&sent), (0x3003, 2, Some(6)));
+        assert_eq!(local_close_result(&lns.events(), 0x4004).text, missing.as_bytes());
     }
-    let mut lns = Scripted::open_with(Settings {
+    let mut lns = ScriptedPeer::open_with(Settings {
         permissive: true,
-        ..plain()
+        ..settings_without_secret()
     });
-    lns.offer(0x3003, 0x4004);
+    lns.request_call(0x3003, 0x4004);
     lns.send_body(Some(0x4004), &body(12, &[]));
     assert!(matches!(lns.events()[..], [Event::CallConnected { .. }]));
 }
 
 #[test]
 fn s_76_a_second_iccn_clears_the_call() {
-    let mut lns = Scripted::with_call(true);
+    let mut lns = ScriptedPeer::with_call(true);
+    assert_eq!(expect_cdn(&lns.send(Some(0x4004), &iccn())), (0x3003, 2, Some(0)));
     assert_eq!(
-        disconnected(&lns.send(Some(0x4004), &iccn())),
-        (0x3003, 2, Some(0))
-    );
-    assert_eq!(
-        closed_locally(&lns.events(), 0x4004).text,
+        local_close_result(&lns.events(), 0x4004).text,
         b"unexpected ICCN in state established"
     );
     assert_eq!(lns.connection.call_count(), 0);
 }
 
 #[test]
-fn s_77_without_iccn_the_call_is_given_up() {
-    let mut lns = Scripted::with_call(false);
+fn s_77_call_times_out_without_iccn() {
+    let mut lns = ScriptedPeer::with_call(false);
     let ns = lns.ns;
     lns.send(None, &Message::Hello);
     assert_eq!(lns.ns, ns + 1);
@@ -159,14 +156,14 @@ fn s_77_without_iccn_the_call_is_given_up() {
         .into_iter()
         .filter(|sent| matches!(sent.message, Some(Message::Cdn(_))))
         .collect();
-    assert_eq!(disconnected(&cdn), (0x3003, 10, None));
-    assert_eq!(closed_locally(&lns.events(), 0x4004), ResultCode::new(10));
+    assert_eq!(expect_cdn(&cdn), (0x3003, 10, None));
+    assert_eq!(local_close_result(&lns.events(), 0x4004), ResultCode::new(10));
 }
 
 #[test]
-fn s_78_a_cdn_without_session_id_is_matched_by_the_peers() {
+fn s_78_cdn_with_header_session_0_is_matched_by_peer_session_id() {
     for connected in [false, true] {
-        let mut lns = Scripted::with_call(connected);
+        let mut lns = ScriptedPeer::with_call(connected);
         let ns = lns.ns;
         assert!(only_acknowledged(&lns.send(None, &cdn(Some(0x3003))), ns + 1));
         assert!(matches!(
@@ -181,8 +178,8 @@ fn s_78_a_cdn_without_session_id_is_matched_by_the_peers() {
 }
 
 #[test]
-fn a_request_that_is_taken_back_before_it_is_answered() {
-    let mut lns = Scripted::open();
+fn call_cancelled_before_the_icrp_cannot_be_accepted() {
+    let mut lns = ScriptedPeer::open();
     lns.send(None, &icrq(0x3003));
     lns.send(None, &cdn(Some(0x3003)));
     assert!(matches!(
@@ -196,8 +193,8 @@ fn a_request_that_is_taken_back_before_it_is_answered() {
 }
 
 #[test]
-fn s_79_a_cdn_for_no_session_is_acknowledged() {
-    let mut lns = Scripted::with_call(true);
+fn s_79_cdn_for_unknown_session_is_acknowledged() {
+    let mut lns = ScriptedPeer::with_call(true);
     for (header, assigned) in [(Some(0x4005), None), (None, Some(0x3004)), (None, None)] {
         let ns = lns.ns;
         assert!(only_acknowledged(&lns.send(header, &cdn(assigned)), ns + 1));
@@ -206,9 +203,9 @@ fn s_79_a_cdn_for_no_session_is_acknowledged() {
 }
 
 #[test]
-fn s_80_the_header_is_trusted_over_the_avp() {
-    let mut lns = Scripted::with_call(true);
-    lns.offer(0x3004, 0x4005);
+fn s_80_cdn_header_session_id_takes_precedence_over_the_avp() {
+    let mut lns = ScriptedPeer::with_call(true);
+    lns.request_call(0x3004, 0x4005);
     lns.send(Some(0x4004), &cdn(Some(0x3004)));
     assert_eq!(lns.connection.call(session(0x4004)), None);
     assert_eq!(
@@ -218,8 +215,8 @@ fn s_80_the_header_is_trusted_over_the_avp() {
 }
 
 #[test]
-fn s_81_an_outgoing_call_is_refused_unless_the_owner_asks_for_it() {
-    let mut lns = Scripted::open();
+fn s_81_outgoing_calls_are_refused_by_default() {
+    let mut lns = ScriptedPeer::open();
     let ocrq = Ocrq {
         assigned_session_id: session(0x3003),
         call_serial: 1,
@@ -231,15 +228,15 @@ fn s_81_an_outgoing_call_is_refused_unless_the_owner_asks_for_it() {
         sub_address: None,
     };
     assert_eq!(
-        disconnected(&lns.send(None, &Message::Ocrq(ocrq))),
+        expect_cdn(&lns.send(None, &Message::Ocrq(ocrq))),
         (0x3003, 2, Some(6))
     );
     assert_eq!(lns.events(), []);
 }
 
 #[test]
-fn s_84_wen_is_told_and_sli_ignored_at_an_lns() {
-    let mut lns = Scripted::with_call(true);
+fn s_84_lns_reports_wen_and_ignores_sli() {
+    let mut lns = ScriptedPeer::with_call(true);
     let errors = CallErrors {
         crc: 7,
         ..CallErrors::default()
@@ -265,15 +262,15 @@ fn s_84_wen_is_told_and_sli_ignored_at_an_lns() {
 }
 
 #[test]
-fn a_rejected_call_is_told_why() {
-    let mut lns = Scripted::open();
+fn rejecting_a_call_sends_a_cdn_with_the_result_code() {
+    let mut lns = ScriptedPeer::open();
     lns.send(None, &icrq(0x3003));
     let cdn = Cdn::new(ResultCode::with_error(2, 7, "draining"));
     lns.connection
         .reject_call(lns.now, session(0x3003), cdn)
         .expect("offered");
     let sent = lns.drain();
-    assert_eq!(disconnected(&sent), (0x3003, 2, Some(7)));
+    assert_eq!(expect_cdn(&sent), (0x3003, 2, Some(7)));
     let Some(Message::Cdn(cdn)) = &sent[0].message else {
         panic!()
     };
@@ -281,8 +278,8 @@ fn a_rejected_call_is_told_why() {
 }
 
 #[test]
-fn verbs_refuse_what_is_not_there() {
-    let mut lns = Scripted::with_call(false);
+fn call_methods_fail_for_unknown_call_used_id_or_closed_tunnel() {
+    let mut lns = ScriptedPeer::with_call(false);
     let (now, cdn) = (lns.now, Cdn::new(ResultCode::new(3)));
     lns.send(None, &icrq(0x3004));
     let connection = &mut lns.connection;
@@ -314,7 +311,7 @@ fn verbs_refuse_what_is_not_there() {
 }
 
 #[test]
-fn a_misplaced_icrp_or_outgoing_message_clears_the_call() {
+fn unexpected_icrp_or_occn_clears_the_call() {
     let icrp = Message::Icrp(Icrp {
         assigned_session_id: session(0x3003),
     });
@@ -326,9 +323,9 @@ fn a_misplaced_icrp_or_outgoing_message_clears_the_call() {
     });
     for message in [icrp, occn] {
         for connected in [false, true] {
-            let mut lns = Scripted::with_call(connected);
+            let mut lns = ScriptedPeer::with_call(connected);
             assert_eq!(
-                disconnected(&lns.send(Some(0x4004), &message)),
+                expect_cdn(&lns.send(Some(0x4004), &message)),
                 (0x3003, 2, Some(0))
             );
         }
@@ -336,14 +333,14 @@ fn a_misplaced_icrp_or_outgoing_message_clears_the_call() {
 }
 
 #[test]
-fn the_lac_gives_up_when_no_reply_comes() {
-    let mut lac = Scripted::open_lac();
+fn lac_call_times_out_without_icrp() {
+    let mut lac = ScriptedPeer::open_lac();
     lac.connection
         .place_call(lac.now, session(0x3003), dial(7))
         .expect("free");
     let sent = lac.drain();
     assert!(
-        matches!(&sent[..], [Sent { message: Some(Message::Icrq(icrq)), .. }]
+        matches!(&sent[..], [SentMessage { message: Some(Message::Icrq(icrq)), .. }]
         if icrq.assigned_session_id == session(0x3003))
     );
     lac.send(None, &Message::Hello);
@@ -352,17 +349,17 @@ fn the_lac_gives_up_when_no_reply_comes() {
         .into_iter()
         .filter(|sent| matches!(sent.message, Some(Message::Cdn(_))))
         .collect();
-    assert_eq!(disconnected(&cdn), (0, 10, None));
+    assert_eq!(expect_cdn(&cdn), (0, 10, None));
 }
 
 #[test]
 fn link_info_reaches_the_lac() {
-    let mut pair = Pair::new(plain(), plain(), CLEAN, 1);
+    let mut pair = ConnectionPair::new(settings_without_secret(), settings_without_secret(), CLEAN, 1);
     pair.lac.place_call(pair.now, session(5), dial(5)).expect("free");
     pair.run_for(Duration::from_secs(2));
     let accm = Accm { send: 1, receive: 2 };
     pair.lns()
-        .send_link_info(answer_id(session(5)), accm)
+        .send_link_info(lns_session_id(session(5)), accm)
         .expect("connected");
     pair.lac
         .send_errors(

@@ -32,13 +32,13 @@ fn settings() -> Settings {
     }
 }
 
-struct Run {
+struct ScenarioRunner {
     now: Duration,
     connection: Option<Connection>,
     left: VecDeque<String>,
 }
 
-impl Run {
+impl ScenarioRunner {
     fn step(&mut self, verb: &str, argument: &str) {
         if verb == "out" {
             self.drain();
@@ -46,12 +46,14 @@ impl Run {
             return;
         }
         match verb {
-            "in" => self.input(&octets(argument)),
+            "in" => self.input(&decode_hex(argument)),
             "wait" => self.wait(argument.parse().expect("seconds")),
             "accept" => {
                 let (peer, local) = argument.split_once(' ').expect("two ids");
                 let now = self.now;
-                self.lns().accept_call(now, id(peer), id(local)).expect("offered");
+                self.lns()
+                    .accept_call(now, parse_session_id(peer), parse_session_id(local))
+                    .expect("offered");
             }
             "disconnect" => {
                 let cause = DisconnectCause {
@@ -65,7 +67,9 @@ impl Run {
                     ..Cdn::new(ResultCode::new(3))
                 };
                 let now = self.now;
-                self.lns().close_call(now, id(argument), cdn).expect("a call");
+                self.lns()
+                    .close_call(now, parse_session_id(argument), cdn)
+                    .expect("a call");
             }
             "stop" => {
                 let (result, text) = argument.split_once(' ').expect("result and text");
@@ -116,19 +120,19 @@ impl Run {
     }
 }
 
-fn octets(hex: &str) -> Vec<u8> {
+fn decode_hex(hex: &str) -> Vec<u8> {
     (0..hex.len())
         .step_by(2)
         .map(|at| u8::from_str_radix(&hex[at..at + 2], 16).expect("hex"))
         .collect()
 }
 
-fn id(hex: &str) -> SessionId {
+fn parse_session_id(hex: &str) -> SessionId {
     SessionId::new(u16::from_str_radix(hex, 16).expect("hex")).expect("not zero")
 }
 
 fn run(scenario: &str) {
-    let mut run = Run {
+    let mut run = ScenarioRunner {
         now: Duration::from_secs(1000),
         connection: None,
         left: VecDeque::new(),
@@ -156,7 +160,7 @@ fn complete_exchange() {
 }
 
 #[test]
-fn s_30_s_31_s_39_lost_and_late() {
+fn s_30_s_31_s_39_lost_and_delayed_messages() {
     run(include_str!("conformance/02-lost-and-late.txt"));
 }
 

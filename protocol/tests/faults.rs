@@ -30,15 +30,15 @@ fn s_50_s_51_an_avp_of_impossible_length_ends_tunnel_or_session() {
     let short = [0x00, 0x05, 0, 0, 0, 99];
     let beyond = [0x00, 0x40, 0, 0, 0, 99, 1, 2, 3];
     for tail in [&short[..], &beyond[..], &[0; 6]] {
-        let mut lns = Scripted::open();
+        let mut lns = ScriptedPeer::open();
         assert_eq!(
-            stopped(&lns.send_body(None, &with_tail(body(6, &[]), tail))),
+            expect_stopccn(&lns.send_body(None, &with_tail(body(6, &[]), tail))),
             (2, Some(2))
         );
-        let mut lns = Scripted::with_call(false);
+        let mut lns = ScriptedPeer::with_call(false);
         let iccn = with_tail(body(12, &[SPEED, FRAMING]), tail);
         assert_eq!(
-            disconnected(&lns.send_body(Some(0x4004), &iccn)),
+            expect_cdn(&lns.send_body(Some(0x4004), &iccn)),
             (0x3003, 2, Some(2))
         );
         assert_eq!(lns.connection.call_count(), 0);
@@ -47,7 +47,7 @@ fn s_50_s_51_an_avp_of_impossible_length_ends_tunnel_or_session() {
 }
 
 #[test]
-fn s_52_leftover_octets_are_tolerated_behind_all_that_is_required() {
+fn s_52_trailing_bytes_are_tolerated_after_all_required_avps() {
     for count in 1..6 {
         let tail = vec![0xff; count];
         assert!(decode(&with_tail(body(12, &[SPEED, FRAMING]), &tail)).is_ok());
@@ -59,18 +59,18 @@ fn s_52_leftover_octets_are_tolerated_behind_all_that_is_required() {
 }
 
 #[test]
-fn s_53_an_unknown_avp_without_m_is_ignored() {
-    let mut lns = Scripted::with_call(false);
+fn s_53_unknown_avp_without_m_bit_is_ignored() {
+    let mut lns = ScriptedPeer::with_call(false);
     let optional = (false, 0, 999, &b"?"[..]);
     lns.send_body(Some(0x4004), &body(12, &[optional, SPEED, FRAMING]));
     assert!(matches!(lns.events()[..], [Event::CallConnected { .. }]));
 }
 
 #[test]
-fn s_54_an_unknown_mandatory_avp_clears_the_session_alone() {
-    let mut lns = Scripted::with_call(false);
+fn s_54_unknown_mandatory_avp_clears_only_the_session() {
+    let mut lns = ScriptedPeer::with_call(false);
     let sent = lns.send_body(Some(0x4004), &body(12, &[UNKNOWN, SPEED, FRAMING]));
-    assert_eq!(disconnected(&sent), (0x3003, 2, Some(8)));
+    assert_eq!(expect_cdn(&sent), (0x3003, 2, Some(8)));
     let Some(Message::Cdn(cdn)) = &sent[0].message else {
         panic!()
     };
@@ -79,14 +79,14 @@ fn s_54_an_unknown_mandatory_avp_clears_the_session_alone() {
 
     // The ICRQ gets a CDN even though its session ID follows the unknown AVP.
     let sent = lns.send_body(None, &body(10, &[UNKNOWN, SESSION, SERIAL]));
-    assert_eq!(disconnected(&sent), (0x3003, 2, Some(8)));
+    assert_eq!(expect_cdn(&sent), (0x3003, 2, Some(8)));
 
-    let mut lns = Scripted::with_call(true);
+    let mut lns = ScriptedPeer::with_call(true);
     let sent = lns.send_body(Some(0x4004), &body(15, &[UNKNOWN]));
-    assert_eq!(disconnected(&sent), (0x3003, 2, Some(8)));
+    assert_eq!(expect_cdn(&sent), (0x3003, 2, Some(8)));
 
     // A CDN is only acknowledged, because it clears the call anyway.
-    let mut lns = Scripted::with_call(true);
+    let mut lns = ScriptedPeer::with_call(true);
     let ns = lns.ns;
     let sent = lns.send_body(Some(0x4004), &body(14, &[UNKNOWN, SESSION]));
     assert!(only_acknowledged(&sent, ns + 1));
@@ -103,16 +103,22 @@ fn s_54_an_unknown_mandatory_avp_clears_the_session_alone() {
 
 #[test]
 fn s_55_an_unknown_mandatory_avp_of_a_tunnel_message_clears_the_tunnel() {
-    let mut lns = Scripted::with_call(true);
-    assert_eq!(stopped(&lns.send_body(None, &body(6, &[UNKNOWN]))), (2, Some(8)));
-    let mut lns = Scripted::lns(plain(), &sccrq()).expect("acceptable");
+    let mut lns = ScriptedPeer::with_call(true);
+    assert_eq!(
+        expect_stopccn(&lns.send_body(None, &body(6, &[UNKNOWN]))),
+        (2, Some(8))
+    );
+    let mut lns = ScriptedPeer::lns(settings_without_secret(), &sccrq()).expect("acceptable");
     lns.drain();
-    assert_eq!(stopped(&lns.send_body(None, &body(3, &[UNKNOWN]))), (2, Some(8)));
-    let mut lac = Scripted::lac(plain());
+    assert_eq!(
+        expect_stopccn(&lns.send_body(None, &body(3, &[UNKNOWN]))),
+        (2, Some(8))
+    );
+    let mut lac = ScriptedPeer::lac(settings_without_secret());
     lac.drain();
     let sccrp = body(2, &[UNKNOWN, (true, 0, 9, &[0x20, 0x02])]);
     let sent = lac.send_body(None, &sccrp);
-    assert_eq!(stopped(&sent), (2, Some(8)));
+    assert_eq!(expect_stopccn(&sent), (2, Some(8)));
     assert_eq!(
         sent[0].header.tunnel,
         Some(tunnel(0x2002)),
@@ -121,7 +127,7 @@ fn s_55_an_unknown_mandatory_avp_of_a_tunnel_message_clears_the_tunnel() {
 }
 
 #[test]
-fn s_56_vendors_avps_count_as_unknown_unless_permitted() {
+fn s_56_mandatory_vendor_avp_is_an_error_unless_permissive() {
     let vendor = (true, 9, 1, &b"x"[..]);
     let octets = body(12, &[vendor, SPEED, FRAMING]);
     assert_eq!(
@@ -136,9 +142,9 @@ fn s_56_vendors_avps_count_as_unknown_unless_permitted() {
         ..Context::default()
     };
     assert!(Message::decode(&octets, &permissive).is_ok());
-    let mut lns = Scripted::open_with(Settings {
+    let mut lns = ScriptedPeer::open_with(Settings {
         permissive: true,
-        ..plain()
+        ..settings_without_secret()
     });
     assert_eq!(lns.send_body(None, &body(6, &[vendor])).len(), 1);
     assert_eq!(lns.connection.state(), State::Established);
@@ -167,21 +173,21 @@ fn s_57_reserved_bits_make_an_avp_unknown() {
 
 #[test]
 fn s_58_message_type_comes_first_and_once() {
-    let mut lns = Scripted::open();
+    let mut lns = ScriptedPeer::open();
     let ns = lns.ns;
     let sent = lns.send_body(None, &[0x80, 8, 0, 0, 0, 9, 1, 1]);
-    assert_eq!(stopped(&sent), (2, Some(3)));
+    assert_eq!(expect_stopccn(&sent), (2, Some(3)));
     assert_eq!(sent[0].header.nr, ns + 1, "it is acknowledged all the same");
     let twice = body(6, &[(true, 0, 0, &[0, 4])]);
     assert_eq!(decode(&twice), Ok(Message::Hello));
 }
 
 #[test]
-fn s_59_unknown_message_types() {
-    let mut lns = Scripted::open();
-    assert_eq!(stopped(&lns.send_body(None, &body(99, &[]))), (2, Some(8)));
+fn s_59_unknown_message_type_stops_the_tunnel_only_if_mandatory() {
+    let mut lns = ScriptedPeer::open();
+    assert_eq!(expect_stopccn(&lns.send_body(None, &body(99, &[]))), (2, Some(8)));
     for wire in [21, 22, 28, 29] {
-        let mut lns = Scripted::open();
+        let mut lns = ScriptedPeer::open();
         let mut octets = body(wire, &[]);
         octets[0] &= 0x7f;
         let ns = lns.ns;
@@ -191,20 +197,20 @@ fn s_59_unknown_message_types() {
 }
 
 #[test]
-fn s_60_a_known_avp_of_wrong_length_goes_by_m() {
+fn s_60_avp_of_wrong_length_is_an_error_only_if_mandatory() {
     let optional = (false, 0, 38, &[0, 1][..]);
     let Ok(Message::Iccn(iccn)) = decode(&body(12, &[SPEED, FRAMING, optional])) else {
         panic!()
     };
     assert_eq!(iccn.rx_speed, None);
-    let mut lns = Scripted::with_call(false);
+    let mut lns = ScriptedPeer::with_call(false);
     let mandatory = (true, 0, 38, &[0, 1][..]);
     let sent = lns.send_body(Some(0x4004), &body(12, &[SPEED, FRAMING, mandatory]));
-    assert_eq!(disconnected(&sent), (0x3003, 2, Some(2)));
+    assert_eq!(expect_cdn(&sent), (0x3003, 2, Some(2)));
 }
 
 #[test]
-fn s_61_m_of_a_known_avp_does_not_matter() {
+fn s_61_m_bit_of_a_known_avp_is_ignored() {
     let flipped = [
         (false, 0, 24, &[0, 0, 1, 0][..]),
         (false, 0, 19, &[0, 0, 0, 1]),
@@ -252,7 +258,7 @@ fn rx_speed(octets: &[u8], secret: Option<&Secret>) -> Result<Option<u32>, Fault
 }
 
 #[test]
-fn s_62_hidden_without_secret_or_random_vector_goes_by_m() {
+fn s_62_hidden_avp_without_secret_or_vector_fails_only_if_mandatory() {
     let secret = secret();
     assert_eq!(rx_speed(&hidden_iccn(true, 38, true), Some(&secret)), Ok(Some(9)));
     assert_eq!(rx_speed(&hidden_iccn(false, 38, true), None), Ok(None));
@@ -266,7 +272,7 @@ fn s_62_hidden_without_secret_or_random_vector_goes_by_m() {
 }
 
 #[test]
-fn s_63_an_inner_length_beyond_the_data_goes_by_m() {
+fn s_63_hidden_avp_with_bad_inner_length_fails_only_if_mandatory() {
     let wrong = Secret::new("another");
     assert_eq!(rx_speed(&hidden_iccn(false, 38, true), Some(&wrong)), Ok(None));
     let fault = rx_speed(&hidden_iccn(true, 38, true), Some(&wrong)).expect_err("M");
@@ -274,7 +280,7 @@ fn s_63_an_inner_length_beyond_the_data_goes_by_m() {
 }
 
 #[test]
-fn s_64_what_must_not_be_hidden_goes_by_m() {
+fn s_64_illegally_hidden_avp_fails_only_if_mandatory() {
     let secret = secret();
     assert_eq!(rx_speed(&hidden_iccn(false, 39, true), Some(&secret)), Ok(None));
     let fault = rx_speed(&hidden_iccn(true, 39, true), Some(&secret));
@@ -285,7 +291,7 @@ fn s_64_what_must_not_be_hidden_goes_by_m() {
 }
 
 #[test]
-fn s_65_the_nearest_random_vector_counts() {
+fn s_65_hidden_avp_uses_the_nearest_preceding_random_vector() {
     let secret = secret();
     let mut octets = body(12, &[SPEED, FRAMING]);
     for (vector, attribute, value) in [([1; 16], 38, [0, 0, 0, 1]), ([2; 16], 25, [0, 0, 0, 2])] {
@@ -312,15 +318,15 @@ fn s_65_the_nearest_random_vector_counts() {
 }
 
 #[test]
-fn s_66_a_known_avp_out_of_place_is_ignored() {
-    let mut lns = Scripted::open();
+fn s_66_known_avp_in_the_wrong_message_is_ignored() {
+    let mut lns = ScriptedPeer::open();
     let stray = (true, 0, 26, &[1, 4, 5, 0xd4][..]);
     lns.send_body(None, &body(10, &[stray, SESSION, SERIAL]));
     assert!(matches!(lns.events()[..], [Event::CallRequested { .. }]));
 }
 
 #[test]
-fn s_67_the_first_of_two_counts() {
+fn s_67_first_of_two_duplicate_avps_is_used() {
     let second = (true, 0, 24, &[0, 0, 2, 0][..]);
     let Ok(Message::Iccn(iccn)) = decode(&body(12, &[SPEED, FRAMING, second])) else {
         panic!()
@@ -329,8 +335,8 @@ fn s_67_the_first_of_two_counts() {
 }
 
 #[test]
-fn s_68_any_result_code_is_taken() {
-    let mut lns = Scripted::with_call(true);
+fn s_68_any_result_code_is_accepted() {
+    let mut lns = ScriptedPeer::with_call(true);
     let odd = (true, 0, 1, &[0, 2, 0, 6, 0xff, 0xfe][..]);
     lns.send_body(Some(0x4004), &body(14, &[odd, SESSION]));
     let events = lns.events();
@@ -344,17 +350,17 @@ fn s_68_any_result_code_is_taken() {
         panic!("{events:?}")
     };
     assert_eq!(cdn.result.text, [0xff, 0xfe]);
-    let mut lns = Scripted::open();
+    let mut lns = ScriptedPeer::open();
     lns.send_body(None, &body(4, &[(true, 0, 1, &[0, 1])]));
     assert_eq!(lns.connection.state(), State::Closed);
 }
 
 #[test]
-fn s_43_a_message_beyond_use_is_acknowledged_before_the_tunnel_goes() {
-    let mut lns = Scripted::open();
+fn s_43_unparsable_message_is_acknowledged_and_stops_the_tunnel() {
+    let mut lns = ScriptedPeer::open();
     let ns = lns.ns;
     let sent = lns.send_body(None, &[0xff; 3]);
-    assert_eq!(stopped(&sent), (2, Some(2)));
+    assert_eq!(expect_stopccn(&sent), (2, Some(2)));
     assert_eq!(sent[0].header.nr, ns + 1);
 }
 
@@ -395,7 +401,7 @@ fn hidden_avps_of_an_sccrq_are_read_in_two_passes() {
 
 /// Sends a CSUN with these AVPs, and returns the reported speeds and faults. Asserts that the only reply is
 /// an acknowledgement.
-fn csun(lns: &mut Scripted, avps: &[u8]) -> (Vec<(u16, u64, u64)>, Vec<FaultKind>) {
+fn send_csun(lns: &mut ScriptedPeer, avps: &[u8]) -> (Vec<(u16, u64, u64)>, Vec<FaultKind>) {
     let sent = lns.send_body(None, &[&body(28, &[]), avps].concat());
     assert!(only_acknowledged(&sent, lns.connection.progress().received));
     let (mut updates, mut faults) = (Vec::new(), Vec::new());
@@ -414,7 +420,7 @@ fn csun(lns: &mut Scripted, avps: &[u8]) -> (Vec<(u16, u64, u64)>, Vec<FaultKind
 const SPEED_UPDATE: [u8; 18] = [0, 18, 0, 0, 0, 97, 0, 0, 0x40, 0x04, 0, 0, 1, 0, 0, 0, 0, 9];
 
 #[test]
-fn a_faulty_speed_update_costs_neither_the_others_nor_a_call() {
+fn invalid_speed_update_affects_neither_other_updates_nor_calls() {
     let mut stranger = SPEED_UPDATE;
     stranger[9] = 5;
     let (short, unknown, cut) = (
@@ -425,28 +431,28 @@ fn a_faulty_speed_update_costs_neither_the_others_nor_a_call() {
     let avps = [&stranger[..], &short, &unknown, &SPEED_UPDATE, &cut].concat();
     let faults = vec![FaultKind::Length { attribute: 97 }, FaultKind::Truncated];
     assert_eq!(
-        csun(&mut Scripted::with_call(true), &avps),
+        send_csun(&mut ScriptedPeer::with_call(true), &avps),
         (vec![(0x4004, 256, 9)], faults)
     );
     assert_eq!(
-        csun(&mut Scripted::with_call(false), &SPEED_UPDATE),
+        send_csun(&mut ScriptedPeer::with_call(false), &SPEED_UPDATE),
         (vec![], vec![])
     );
 }
 
 #[test]
 fn a_speed_update_may_be_hidden() {
-    let mut lns = Scripted::open_with(Settings {
+    let mut lns = ScriptedPeer::open_with(Settings {
         secret: Some(secret()),
-        ..plain()
+        ..settings_without_secret()
     });
-    lns.offer(0x3003, 0x4004);
+    lns.request_call(0x3003, 0x4004);
     lns.send(Some(0x4004), &iccn());
     lns.events();
     let value = hide(97, &SPEED_UPDATE[6..], 0, &secret(), &[7; 4]);
     let hidden = [&[0x40, 6 + value.len() as u8, 0, 0, 0, 97][..], &value].concat();
     let random_vector = [0x80, 10, 0, 0, 0, 36, 7, 7, 7, 7];
-    let (updates, faults) = csun(&mut lns, &[&hidden[..], &random_vector, &hidden].concat());
+    let (updates, faults) = send_csun(&mut lns, &[&hidden[..], &random_vector, &hidden].concat());
     assert_eq!(updates, [(0x4004, 256, 9)]);
     assert!(
         matches!(faults[..], [FaultKind::Hidden { attribute: 97, .. }]),

@@ -12,10 +12,10 @@ use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::message::*;
 use holdfast_protocol::*;
 use support::scripted::*;
-use support::{CLEAN, LOSSY, Pair, Side, answer_id, dial, session, tunnel};
+use support::{CLEAN, ConnectionPair, LOSSY, Side, dial, lns_session_id, session, tunnel};
 
 /// Returns (Ns, Nr, is a ZLB) of every datagram that the connection sends without a further commit.
-fn leaks(connection: &mut Connection, now: Duration) -> Vec<(u16, u16, bool)> {
+fn sent_without_commit(connection: &mut Connection, now: Duration) -> Vec<(u16, u16, bool)> {
     let octets = std::iter::from_fn(|| connection.poll_transmit(now));
     let headers = octets.map(|octets| match header::decode(&octets) {
         Ok(Packet::Control(packet)) => (packet.header.ns, packet.header.nr, packet.is_zlb()),
@@ -25,10 +25,11 @@ fn leaks(connection: &mut Connection, now: Duration) -> Vec<(u16, u16, bool)> {
 }
 
 #[test]
-fn nothing_leaves_a_new_tunnel_before_its_row_is_accepted() {
+fn new_tunnel_sends_nothing_before_its_row_is_committed() {
     let now = Duration::from_secs(1);
-    let mut lns = Connection::respond(plain(), now, tunnel(0x2002), &sccrq()).expect("acceptable");
-    assert_eq!(leaks(&mut lns, now), []);
+    let mut lns =
+        Connection::respond(settings_without_secret(), now, tunnel(0x2002), &sccrq()).expect("acceptable");
+    assert_eq!(sent_without_commit(&mut lns, now), []);
     let progress = lns.progress();
     assert_eq!(
         progress,
@@ -40,12 +41,12 @@ fn nothing_leaves_a_new_tunnel_before_its_row_is_accepted() {
     );
     assert_eq!(lns.messages_from(0).count(), 1);
     lns.accept(now, progress);
-    assert_eq!(leaks(&mut lns, now), [(0, 1, false)]);
+    assert_eq!(sent_without_commit(&mut lns, now), [(0, 1, false)]);
 }
 
 #[test]
-fn a_shut_gate_holds_every_answer_and_a_duplicate_learns_nothing_new() {
-    let mut pair = Pair::new(plain(), plain(), CLEAN, 1);
+fn replies_and_acks_wait_for_the_commit_despite_retransmissions() {
+    let mut pair = ConnectionPair::new(settings_without_secret(), settings_without_secret(), CLEAN, 1);
     pair.run_for(Duration::from_secs(1));
     pair.withheld = Some(Side::Lns);
     let accepted = pair.lns().progress();
@@ -67,13 +68,13 @@ fn a_shut_gate_holds_every_answer_and_a_duplicate_learns_nothing_new() {
     pair.run_for(Duration::from_secs(10));
     assert_eq!(
         pair.lac.call(session(1)),
-        Some((CallState::Established, Some(answer_id(session(1)))))
+        Some((CallState::Established, Some(lns_session_id(session(1)))))
     );
 }
 
 #[test]
-fn accepting_an_older_progress_releases_no_more_than_that() {
-    let mut lns = Scripted::open();
+fn committing_older_progress_releases_only_its_messages() {
+    let mut lns = ScriptedPeer::open();
     let (now, nr, ns) = (
         lns.now,
         lns.connection.progress().received,
@@ -97,15 +98,23 @@ fn accepting_an_older_progress_releases_no_more_than_that() {
     lns.connection
         .accept_call(now, session(0x3004), session(2))
         .expect("offered");
-    assert_eq!(leaks(&mut lns.connection, now), []);
+    assert_eq!(sent_without_commit(&mut lns.connection, now), []);
     lns.connection.accept(now, proposed);
-    assert_eq!(leaks(&mut lns.connection, now), [(ns, nr + 2, false)]);
+    assert_eq!(
+        sent_without_commit(&mut lns.connection, now),
+        [(ns, nr + 2, false)]
+    );
     assert_eq!(lns.connection.messages_from(proposed.queued).count(), 1);
 }
 
 /// Runs a LAC and an LNS, and restores the LNS from its snapshot at intervals of `every`.
-fn run_with_rebirths(path: support::Path, seed: u64, every: Duration, calls: u16) -> Pair {
-    let mut pair = Pair::new(challenging(), challenging(), path, seed);
+fn run_with_restores(
+    path: support::NetworkConditions,
+    seed: u64,
+    every: Duration,
+    calls: u16,
+) -> ConnectionPair {
+    let mut pair = ConnectionPair::new(settings_with_challenge(), settings_with_challenge(), path, seed);
     for call in 1..=calls {
         pair.lac
             .place_call(pair.now, session(call), dial(u32::from(call)))
@@ -126,9 +135,9 @@ fn run_with_rebirths(path: support::Path, seed: u64, every: Duration, calls: u16
 }
 
 #[test]
-fn a_connection_that_is_reborn_again_and_again_loses_nothing() {
+fn repeatedly_restored_connection_loses_no_calls() {
     for seed in 0..20 {
-        let mut pair = run_with_rebirths(LOSSY, seed, Duration::from_millis(700), 30);
+        let mut pair = run_with_restores(LOSSY, seed, Duration::from_millis(700), 30);
         assert_eq!(pair.lns().call_count(), 30, "seed {seed}");
         let answered = pair.count(|event| matches!(event, Event::CallAnswered { .. }));
         let connected = pair.count(|event| matches!(event, Event::CallConnected { .. }));
@@ -142,9 +151,10 @@ fn a_connection_that_is_reborn_again_and_again_loses_nothing() {
 }
 
 #[test]
-fn a_half_open_tunnel_is_born_from_its_row() {
+fn half_open_tunnel_is_restored_from_its_row() {
     let now = Duration::from_secs(1);
-    let unborn = Connection::respond(challenging(), now, tunnel(0x2002), &sccrq()).expect("acceptable");
+    let unborn =
+        Connection::respond(settings_with_challenge(), now, tunnel(0x2002), &sccrq()).expect("acceptable");
     let snapshot = unborn.snapshot();
     assert_eq!(
         (snapshot.state, snapshot.ns, snapshot.nr),
@@ -153,9 +163,9 @@ fn a_half_open_tunnel_is_born_from_its_row() {
     assert_eq!(snapshot.peer.host_name, b"lac1");
     let other_challenge = Settings {
         challenge: Some([0; 16]),
-        ..challenging()
+        ..settings_with_challenge()
     };
-    let mut lns = Scripted {
+    let mut lns = ScriptedPeer {
         now,
         connection: Connection::restore(other_challenge, now, &snapshot),
         ns: 1,
@@ -171,19 +181,19 @@ fn a_half_open_tunnel_is_born_from_its_row() {
 }
 
 #[test]
-fn a_reborn_tombstone_goes_on_acknowledging() {
-    let mut lns = Scripted::open();
+fn restored_closed_tunnel_still_acknowledges_retransmissions() {
+    let mut lns = ScriptedPeer::open();
     let ns = lns.ns;
     let stop = StopCcn {
         assigned_tunnel_id: None,
         result: ResultCode::new(1),
     };
     lns.send(None, &Message::StopCcn(stop));
-    lns.connection = Connection::restore(plain(), lns.now, &lns.connection.snapshot());
+    lns.connection = Connection::restore(settings_without_secret(), lns.now, &lns.connection.snapshot());
     assert!(only_acknowledged(&lns.drain(), ns + 1));
     lns.now += Duration::from_secs(10);
     assert!(only_acknowledged(
-        &lns.send_numbered(ns, None, &body(6, &[])),
+        &lns.send_with_ns(ns, None, &body(6, &[])),
         ns + 1
     ));
     lns.wait(Duration::from_secs(21));
@@ -191,14 +201,14 @@ fn a_reborn_tombstone_goes_on_acknowledging() {
 }
 
 #[test]
-fn reborn_tunnels_do_not_send_their_hellos_together() {
+fn restored_tunnels_spread_their_hellos_over_time() {
     let mut due = Vec::new();
     for id in 1..=64 {
         let now = Duration::from_secs(1000);
-        let mut snapshot = Scripted::open().connection.snapshot();
+        let mut snapshot = ScriptedPeer::open().connection.snapshot();
         snapshot.local = tunnel(id << 8 | 1);
         snapshot.unacknowledged.clear();
-        let connection = Connection::restore(plain(), now, &snapshot);
+        let connection = Connection::restore(settings_without_secret(), now, &snapshot);
         due.push((connection.poll_timeout().expect("a HELLO is due") - now).as_secs());
     }
     assert!(due.iter().all(|seconds| (30..=60).contains(seconds)), "{due:?}");
@@ -208,10 +218,10 @@ fn reborn_tunnels_do_not_send_their_hellos_together() {
 }
 
 #[test]
-fn catching_up_uses_the_lost_numbers_and_passes_the_gate() {
-    let mut lns = Scripted::open();
+fn catch_up_skips_lost_sequence_numbers_after_a_commit() {
+    let mut lns = ScriptedPeer::open();
     let before = lns.connection.progress();
-    let acknowledge = |lns: &mut Scripted, ahead: u16| {
+    let acknowledge = |lns: &mut ScriptedPeer, ahead: u16| {
         let (tunnel, session) = (Some(lns.connection.local()), None);
         let (ns, nr) = (lns.ns, before.queued + ahead);
         let zlb = header::ControlHeader {
@@ -231,7 +241,7 @@ fn catching_up_uses_the_lost_numbers_and_passes_the_gate() {
     lns.drain();
     assert_eq!(acknowledge(&mut lns, 50), (0, 50));
     assert_eq!(
-        lns.offer(1, 7).last().expect("an ICRP").header.ns,
+        lns.request_call(1, 7).last().expect("an ICRP").header.ns,
         before.queued + 50
     );
 }

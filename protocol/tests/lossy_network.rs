@@ -11,7 +11,7 @@ use std::time::Duration;
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::message::Cdn;
 use holdfast_protocol::{CloseReason, Event, Secret, Settings};
-use support::{LOSSY, Pair, Side, answer_id, dial, session};
+use support::{ConnectionPair, LOSSY, Side, dial, lns_session_id, session};
 
 const TUNNELS: u64 = 100;
 const CALLS: u16 = 100;
@@ -29,14 +29,14 @@ fn settings(challenge: u8) -> Settings {
 /// Sets up the calls, closes half of them from each side, and closes the tunnel. Returns the number of calls
 /// that were established on both sides.
 fn run_tunnel(seed: u64) -> usize {
-    let mut pair = Pair::new(settings(1), settings(2), LOSSY, seed);
+    let mut pair = ConnectionPair::new(settings(1), settings(2), LOSSY, seed);
     for call in 1..=CALLS {
         pair.lac
             .place_call(pair.now, session(call), dial(u32::from(call)))
             .expect("the id is free");
     }
     pair.run_for(Duration::from_secs(300));
-    if explained(&pair) {
+    if tunnel_timed_out(&pair) {
         return 0;
     }
     check_calls_are_up(&mut pair);
@@ -45,12 +45,12 @@ fn run_tunnel(seed: u64) -> usize {
         let cdn = Cdn::new(ResultCode::new(3));
         let closed = match call % 2 {
             0 => pair.lac.close_call(now, session(call), cdn),
-            _ => pair.lns().close_call(now, answer_id(session(call)), cdn),
+            _ => pair.lns().close_call(now, lns_session_id(session(call)), cdn),
         };
         closed.expect("the call is up");
     }
     pair.run_for(Duration::from_secs(300));
-    if explained(&pair) {
+    if tunnel_timed_out(&pair) {
         return usize::from(CALLS);
     }
     assert_eq!(
@@ -63,11 +63,11 @@ fn run_tunnel(seed: u64) -> usize {
     pair.lac.close(pair.now, ResultCode::new(1));
     pair.run_for(Duration::from_secs(100));
     assert!(pair.lac.is_finished(), "seed {seed}");
-    assert!(pair.lns().is_finished() || explained(&pair), "seed {seed}");
+    assert!(pair.lns().is_finished() || tunnel_timed_out(&pair), "seed {seed}");
     usize::from(CALLS)
 }
 
-fn check_calls_are_up(pair: &mut Pair) {
+fn check_calls_are_up(pair: &mut ConnectionPair) {
     let mut seen: BTreeMap<_, u32> = BTreeMap::new();
     for (_, side, event) in &pair.events {
         match (side, event) {
@@ -84,7 +84,7 @@ fn check_calls_are_up(pair: &mut Pair) {
 }
 
 /// Returns whether the tunnel closed because retransmissions were exhausted. Any other reason fails the test.
-fn explained(pair: &Pair) -> bool {
+fn tunnel_timed_out(pair: &ConnectionPair) -> bool {
     let mut died = false;
     for (_, _, event) in &pair.events {
         match event {
@@ -107,9 +107,9 @@ fn ten_thousand_calls_over_a_hundred_tunnels() {
 }
 
 #[test]
-fn a_run_is_the_same_for_the_same_seed() {
+fn same_seed_produces_the_same_events() {
     let run = |seed| {
-        let mut pair = Pair::new(settings(1), settings(2), LOSSY, seed);
+        let mut pair = ConnectionPair::new(settings(1), settings(2), LOSSY, seed);
         pair.lac
             .place_call(pair.now, session(1), dial(1))
             .expect("the id is free");

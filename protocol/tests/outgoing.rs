@@ -10,8 +10,8 @@ use holdfast_protocol::*;
 use support::scripted::*;
 use support::session;
 
-const OURS: u16 = 0x4004;
-const THEIRS: u16 = 0x3003;
+const LOCAL_SESSION: u16 = 0x4004;
+const PEER_SESSION: u16 = 0x3003;
 
 fn ocrq(id: u16) -> Ocrq {
     Ocrq {
@@ -28,7 +28,7 @@ fn ocrq(id: u16) -> Ocrq {
 
 fn ocrp() -> Message {
     Message::Ocrp(Ocrp {
-        assigned_session_id: session(THEIRS),
+        assigned_session_id: session(PEER_SESSION),
         physical_channel: None,
     })
 }
@@ -42,29 +42,29 @@ fn occn() -> Occn {
     }
 }
 
-fn messages(sent: Vec<Sent>) -> Vec<Message> {
+fn messages(sent: Vec<SentMessage>) -> Vec<Message> {
     sent.into_iter().filter_map(|sent| sent.message).collect()
 }
 
 /// An LNS that has sent its OCRQ, and has then received these messages.
-fn calling(answers: &[Message]) -> Scripted {
-    let mut lns = Scripted::open();
+fn lns_after_ocrq(answers: &[Message]) -> ScriptedPeer {
+    let mut lns = ScriptedPeer::open();
     lns.connection
-        .place_outgoing_call(lns.now, session(OURS), ocrq(1))
+        .place_outgoing_call(lns.now, session(LOCAL_SESSION), ocrq(1))
         .expect("the tunnel is open");
-    assert_eq!(messages(lns.drain()), [Message::Ocrq(ocrq(OURS))]);
+    assert_eq!(messages(lns.drain()), [Message::Ocrq(ocrq(LOCAL_SESSION))]);
     for answer in answers {
-        assert_eq!(messages(lns.send(Some(OURS), answer)), []);
+        assert_eq!(messages(lns.send(Some(LOCAL_SESSION), answer)), []);
     }
     lns
 }
 
 /// A LAC that has received an OCRQ.
-fn called() -> Scripted {
-    let mut lac = Scripted::open_lac();
+fn lac_after_ocrq() -> ScriptedPeer {
+    let mut lac = ScriptedPeer::open_lac();
     lac.connection.report_outgoing_calls();
-    lac.send(None, &Message::Ocrq(ocrq(THEIRS)));
-    let (peer, ocrq) = (session(THEIRS), Box::new(ocrq(THEIRS)));
+    lac.send(None, &Message::Ocrq(ocrq(PEER_SESSION)));
+    let (peer, ocrq) = (session(PEER_SESSION), Box::new(ocrq(PEER_SESSION)));
     assert_eq!(
         lac.connection.poll_extended_event(),
         Some(ExtendedEvent::OutgoingCallRequested { peer, ocrq })
@@ -73,31 +73,31 @@ fn called() -> Scripted {
 }
 
 /// A LAC that has sent its OCRP.
-fn dialling() -> Scripted {
-    let mut lac = called();
+fn lac_after_ocrp() -> ScriptedPeer {
+    let mut lac = lac_after_ocrq();
     lac.connection
-        .accept_outgoing_call(lac.now, session(THEIRS), session(OURS))
+        .accept_outgoing_call(lac.now, session(PEER_SESSION), session(LOCAL_SESSION))
         .expect("requested");
     assert!(matches!(messages(lac.drain())[..], [Message::Ocrp(_)]));
     lac
 }
 
-fn restart(side: &mut Scripted) {
-    side.connection = Connection::restore(plain(), side.now, &side.connection.snapshot());
+fn restart(side: &mut ScriptedPeer) {
+    side.connection = Connection::restore(settings_without_secret(), side.now, &side.connection.snapshot());
     side.drain();
 }
 
 #[test]
-fn a_call_connects_whenever_the_lns_restarts() {
+fn call_connects_despite_an_lns_restart_at_any_step() {
     for restart_before in 0..3 {
-        let mut lns = calling(&[]);
+        let mut lns = lns_after_ocrq(&[]);
         for (step, answer) in [ocrp(), Message::Occn(occn())].iter().enumerate() {
             if step == restart_before {
                 restart(&mut lns);
             }
-            lns.send(Some(OURS), answer);
+            lns.send(Some(LOCAL_SESSION), answer);
         }
-        let (local, peer, occn) = (session(OURS), session(THEIRS), occn());
+        let (local, peer, occn) = (session(LOCAL_SESSION), session(PEER_SESSION), occn());
         assert_eq!(
             lns.connection.poll_extended_event(),
             Some(ExtendedEvent::OutgoingCallConnected { local, peer, occn })
@@ -110,10 +110,10 @@ fn a_call_connects_whenever_the_lns_restarts() {
 }
 
 #[test]
-fn a_request_waits_for_the_tunnel_and_asks_only_for_what_the_peer_has_announced() {
-    let mut lns = Scripted::lac(plain());
+fn ocrq_waits_for_the_tunnel_and_is_limited_to_peer_capabilities() {
+    let mut lns = ScriptedPeer::lac(settings_without_secret());
     lns.connection
-        .place_outgoing_call(lns.now, session(OURS), ocrq(1))
+        .place_outgoing_call(lns.now, session(LOCAL_SESSION), ocrq(1))
         .expect("opening");
     assert!(matches!(messages(lns.drain())[..], [Message::Sccrq(_)]));
     let sccrp = Sccrp {
@@ -125,49 +125,53 @@ fn a_request_waits_for_the_tunnel_and_asks_only_for_what_the_peer_has_announced(
     let fitted = Ocrq {
         bearer_type: 1,
         framing_type: 2,
-        ..ocrq(OURS)
+        ..ocrq(LOCAL_SESSION)
     };
     assert_eq!(sent.last(), Some(&Message::Ocrq(fitted)));
 }
 
 #[test]
-fn a_number_that_never_answers_is_cleared_with_result_10() {
-    for (answers, peer) in [(vec![], 0), (vec![ocrp()], THEIRS)] {
-        let mut lns = calling(&answers);
+fn unanswered_call_is_cleared_with_result_10() {
+    for (answers, peer) in [(vec![], 0), (vec![ocrp()], PEER_SESSION)] {
+        let mut lns = lns_after_ocrq(&answers);
         // Acknowledges the OCRQ, and postpones the HELLO.
         lns.wait(Duration::from_millis(500));
         lns.send(None, &Message::Hello);
         assert_eq!(
-            disconnected(&lns.wait(Duration::from_millis(59_500))),
+            expect_cdn(&lns.wait(Duration::from_millis(59_500))),
             (peer, 10, None)
         );
     }
-    let mut lac = dialling();
+    let mut lac = lac_after_ocrp();
     lac.wait(Duration::from_millis(500));
     lac.send(None, &Message::Hello);
     assert_eq!(
-        disconnected(&lac.wait(Duration::from_millis(59_500))),
-        (THEIRS, 10, None)
+        expect_cdn(&lac.wait(Duration::from_millis(59_500))),
+        (PEER_SESSION, 10, None)
     );
 }
 
 #[test]
-fn a_message_out_of_place_ends_the_call_and_not_the_tunnel() {
+fn unexpected_message_ends_the_call_but_not_the_tunnel() {
     let icrp = Message::Icrp(Icrp {
-        assigned_session_id: session(THEIRS),
+        assigned_session_id: session(PEER_SESSION),
     });
     let occn = || Message::Occn(occn());
     for (mut side, wrong) in [
-        (calling(&[]), occn()),
-        (calling(&[]), icrp),
-        (calling(&[ocrp()]), ocrp()),
-        (calling(&[ocrp()]), iccn()),
-        (calling(&[ocrp(), occn()]), occn()),
-        (dialling(), occn()),
-        (dialling(), iccn()),
-        (Scripted::with_call(false), occn()),
+        (lns_after_ocrq(&[]), occn()),
+        (lns_after_ocrq(&[]), icrp),
+        (lns_after_ocrq(&[ocrp()]), ocrp()),
+        (lns_after_ocrq(&[ocrp()]), iccn()),
+        (lns_after_ocrq(&[ocrp(), occn()]), occn()),
+        (lac_after_ocrp(), occn()),
+        (lac_after_ocrp(), iccn()),
+        (ScriptedPeer::with_call(false), occn()),
     ] {
-        assert_eq!(disconnected(&side.send(Some(OURS), &wrong)).1, 2, "{wrong:?}");
+        assert_eq!(
+            expect_cdn(&side.send(Some(LOCAL_SESSION), &wrong)).1,
+            2,
+            "{wrong:?}"
+        );
         assert_eq!(
             (side.connection.call_count(), side.connection.state()),
             (0, State::Established)
@@ -177,14 +181,16 @@ fn a_message_out_of_place_ends_the_call_and_not_the_tunnel() {
 
 #[test]
 fn a_lac_connects_a_call_once_even_after_a_restart() {
-    let mut lac = dialling();
+    let mut lac = lac_after_ocrp();
     restart(&mut lac);
     assert_eq!(
-        lac.connection.connect_outgoing_call(session(OURS), occn()),
+        lac.connection
+            .connect_outgoing_call(session(LOCAL_SESSION), occn()),
         Ok(())
     );
     assert_eq!(
-        lac.connection.connect_outgoing_call(session(OURS), occn()),
+        lac.connection
+            .connect_outgoing_call(session(LOCAL_SESSION), occn()),
         Err(CallError::Unknown)
     );
     let sent = messages(lac.send(None, &Message::Hello));
@@ -194,53 +200,59 @@ fn a_lac_connects_a_call_once_even_after_a_restart() {
 #[test]
 fn a_lac_reports_a_busy_number_before_or_after_its_reply() {
     let busy = || Cdn::new(ResultCode::new(8));
-    let mut lac = called();
+    let mut lac = lac_after_ocrq();
     assert_eq!(
         lac.connection
-            .accept_call(lac.now, session(THEIRS), session(OURS)),
+            .accept_call(lac.now, session(PEER_SESSION), session(LOCAL_SESSION)),
         Err(CallError::Unknown)
     );
     lac.connection
-        .reject_call(lac.now, session(THEIRS), busy())
+        .reject_call(lac.now, session(PEER_SESSION), busy())
         .expect("requested");
-    assert_eq!(disconnected(&lac.drain()), (THEIRS, 8, None));
-    let mut lac = dialling();
+    assert_eq!(expect_cdn(&lac.drain()), (PEER_SESSION, 8, None));
+    let mut lac = lac_after_ocrp();
     lac.connection
-        .close_call(lac.now, session(OURS), busy())
+        .close_call(lac.now, session(LOCAL_SESSION), busy())
         .expect("dialling");
-    assert_eq!(disconnected(&lac.send(None, &Message::Hello)), (THEIRS, 8, None));
+    assert_eq!(
+        expect_cdn(&lac.send(None, &Message::Hello)),
+        (PEER_SESSION, 8, None)
+    );
 }
 
 #[test]
 fn the_occn_waits_until_the_ocrp_is_acknowledged() {
-    let mut lac = dialling();
+    let mut lac = lac_after_ocrp();
     lac.connection
-        .connect_outgoing_call(session(OURS), occn())
+        .connect_outgoing_call(session(LOCAL_SESSION), occn())
         .expect("dialling");
     assert_eq!(messages(lac.drain()), []);
     assert_eq!(messages(lac.send(None, &Message::Hello)), [Message::Occn(occn())]);
 }
 
 #[test]
-fn a_refusal_that_returns_our_own_id_ends_only_an_unanswered_call() {
+fn cdn_that_echoes_the_local_id_ends_only_an_unanswered_call() {
     for (answers, left) in [(vec![], 0), (vec![ocrp()], 1)] {
-        let mut lns = calling(&answers);
-        lns.send(None, &cdn(Some(OURS)));
+        let mut lns = lns_after_ocrq(&answers);
+        lns.send(None, &cdn(Some(LOCAL_SESSION)));
         assert_eq!(lns.connection.call_count(), left);
     }
 }
 
 #[test]
-fn the_cdn_for_a_faulty_ocrp_names_the_peers_session() {
-    let faulty = body(8, &[(true, 0, 14, &THEIRS.to_be_bytes()), (true, 0, 999, &[])]);
+fn cdn_for_an_invalid_ocrp_carries_the_peer_session_id() {
+    let faulty = body(
+        8,
+        &[(true, 0, 14, &PEER_SESSION.to_be_bytes()), (true, 0, 999, &[])],
+    );
     assert_eq!(
-        disconnected(&calling(&[]).send_body(Some(OURS), &faulty)),
-        (THEIRS, 2, Some(8))
+        expect_cdn(&lns_after_ocrq(&[]).send_body(Some(LOCAL_SESSION), &faulty)),
+        (PEER_SESSION, 2, Some(8))
     );
 }
 
 #[test]
-fn a_permissive_reader_needs_only_the_session_id() {
+fn permissive_decoding_requires_only_the_session_id() {
     for bare in [body(7, &[(true, 0, 14, &[0, 1])]), body(9, &[])] {
         for permissive in [false, true] {
             let context = avp::Context {

@@ -15,14 +15,14 @@ use holdfast_protocol::*;
 use proptest::collection::vec;
 use proptest::option::of;
 use proptest::prelude::*;
-use support::scripted::plain;
-use support::{Pair, Path, Side, dial, session};
+use support::scripted::settings_without_secret;
+use support::{ConnectionPair, NetworkConditions, Side, dial, session};
 
 fn octets() -> impl Strategy<Value = Vec<u8>> {
     vec(any::<u8>(), 0..200)
 }
 
-fn some_octets() -> impl Strategy<Value = Vec<u8>> {
+fn nonempty_octets() -> impl Strategy<Value = Vec<u8>> {
     vec(any::<u8>(), 1..200)
 }
 
@@ -44,8 +44,8 @@ fn result_code() -> impl Strategy<Value = ResultCode> {
 prop_compose! {
     fn sccrq()(
         framing in any::<u32>(), bearer in of(any::<u32>()), tie_breaker in of(any::<u64>()), firmware in of(any::<u16>()),
-        host_name in some_octets(), vendor_name in of(octets()), assigned_tunnel_id in tunnel_id(),
-        receive_window in 1..=u16::MAX, challenge in of(some_octets()),
+        host_name in nonempty_octets(), vendor_name in of(octets()), assigned_tunnel_id in tunnel_id(),
+        receive_window in 1..=u16::MAX, challenge in of(nonempty_octets()),
     ) -> Message {
         Message::Sccrq(Sccrq {
             framing, bearer, tie_breaker, firmware, host_name, vendor_name, assigned_tunnel_id, receive_window,
@@ -56,9 +56,9 @@ prop_compose! {
 
 prop_compose! {
     fn sccrp()(
-        framing in any::<u32>(), bearer in of(any::<u32>()), firmware in of(any::<u16>()), host_name in some_octets(),
+        framing in any::<u32>(), bearer in of(any::<u32>()), firmware in of(any::<u16>()), host_name in nonempty_octets(),
         vendor_name in of(octets()), assigned_tunnel_id in tunnel_id(), receive_window in 1..=u16::MAX,
-        response in of(any::<[u8; 16]>()), challenge in of(some_octets()),
+        response in of(any::<[u8; 16]>()), challenge in of(nonempty_octets()),
     ) -> Message {
         Message::Sccrp(Sccrp {
             framing, bearer, firmware, host_name, vendor_name, assigned_tunnel_id, receive_window, response,
@@ -103,7 +103,7 @@ fn proxy() -> impl Strategy<Value = Proxy> {
     let authen = (
         of(any::<u16>()),
         of(octets()),
-        of(some_octets()),
+        of(nonempty_octets()),
         of(any::<u16>()),
         of(octets()),
     );
@@ -223,14 +223,14 @@ fn message() -> impl Strategy<Value = Message> {
 
 fn hiding() -> impl Strategy<Value = Hiding> {
     let every = (0..=attribute::PPP_DISCONNECT_CAUSE).collect::<Vec<u16>>();
-    (some_octets(), vec(any::<u8>(), 16..33), 0..40usize).prop_map(move |(secret, random_vector, padding)| {
-        Hiding {
+    (nonempty_octets(), vec(any::<u8>(), 16..33), 0..40usize).prop_map(
+        move |(secret, random_vector, padding)| Hiding {
             secret: Secret::new(secret),
             random_vector,
             attributes: every.clone(),
             padding,
-        }
-    })
+        },
+    )
 }
 
 proptest! {
@@ -273,14 +273,14 @@ proptest! {
         let context = Context { secret: Some(&secret), permissive: false };
         let _ = header::decode(&datagram);
         let _ = datagram.get(12..).map(|body| Message::decode(body, &context));
-        let mut lns = support::scripted::Scripted::with_call(true);
+        let mut lns = support::scripted::ScriptedPeer::with_call(true);
         let _ = lns.connection.handle_input(lns.now, &datagram);
         lns.drain();
     }
 
     /// A data message decodes to the header fields and the payload that were encoded.
     #[test]
-    fn data_messages_survive(
+    fn data_messages_round_trip(
         tunnel in tunnel_id(), session in session_id(), with_length: bool, ns in of(any::<u16>()),
         offset in of(0..50u16), priority: bool, payload in octets(),
     ) {
@@ -295,7 +295,7 @@ proptest! {
 }
 
 /// Returns the serial numbers of the ICRQs that the LNS reported, in order.
-fn offered(pair: &Pair) -> Vec<u32> {
+fn requested_call_serials(pair: &ConnectionPair) -> Vec<u32> {
     let serials = pair
         .events
         .iter()
@@ -313,28 +313,28 @@ proptest! {
     fn every_message_arrives_once_and_in_order(
         seed: u64, loss in 0..30u64, duplicates in 0..30u64, jitter in 1..400u64, windows in (1..20u16, 1..20u16),
     ) {
-        let path = Path { loss, duplicates, delay_ms: (1, jitter) };
+        let path = NetworkConditions { loss, duplicates, delay_ms: (1, jitter) };
         // The network may be bad enough to exceed normal timeouts. They are not under test, so raise them.
         let patient = |receive_window| Settings {
             receive_window,
             max_retransmits: 60,
             setup_timeout: Duration::from_secs(3600),
             connect_timeout: Duration::from_secs(7200),
-            ..plain()
+            ..settings_without_secret()
         };
-        let mut pair = Pair::new(patient(windows.0), patient(windows.1), path, seed);
+        let mut pair = ConnectionPair::new(patient(windows.0), patient(windows.1), path, seed);
         for call in 1..=40 {
             pair.lac.place_call(pair.now, session(call), dial(u32::from(call))).expect("free");
         }
         pair.run_for(Duration::from_secs(3000));
-        prop_assert_eq!(offered(&pair), (1..=40).collect::<Vec<_>>());
+        prop_assert_eq!(requested_call_serials(&pair), (1..=40).collect::<Vec<_>>());
         prop_assert_eq!(pair.count(|event| matches!(event, Event::CallConnected { .. })), 40);
     }
 
     /// With random inputs and commits at random times, no sent Nr or Ns is ahead of the committed value.
     #[test]
-    fn nothing_leaves_that_was_not_accepted(steps in vec((0..6u8, any::<u16>()), 1..200)) {
-        let mut lns = support::scripted::Scripted::open();
+    fn uncommitted_sequence_numbers_are_never_sent(steps in vec((0..6u8, any::<u16>()), 1..200)) {
+        let mut lns = support::scripted::ScriptedPeer::open();
         let mut accepted = lns.connection.progress();
         for (step, value) in steps {
             let ahead = value % 5;

@@ -27,7 +27,7 @@ fn session() -> SessionId {
 }
 
 /// Converts the flag octets of a control message between the bit orders of `rl2tp` and the RFC.
-fn translate(message: &mut [u8], to_rfc: bool) {
+fn convert_flag_bit_order(message: &mut [u8], to_rfc: bool) {
     let flags = if to_rfc { [0xc8, 0x02] } else { [0x13, 0x20] };
     message[..2].copy_from_slice(&flags);
     let mut at = 12;
@@ -44,9 +44,9 @@ fn translate(message: &mut [u8], to_rfc: bool) {
 }
 
 /// Returns `message` as decoded by `rl2tp`, and our decoding of what `rl2tp` then encodes.
-fn there_and_back(message: &Message) -> (rl2tp::ControlMessage, Message) {
+fn round_trip_through_rl2tp(message: &Message) -> (rl2tp::ControlMessage, Message) {
     let mut octets = message.encode(HEADER, None);
-    translate(&mut octets, false);
+    convert_flag_bit_order(&mut octets, false);
     let read = rl2tp::Message::<&[u8]>::try_read(&mut SliceReader::from(&octets));
     let Ok(rl2tp::Message::Control(theirs)) = read else {
         panic!("{message:?}: {read:?}")
@@ -54,7 +54,7 @@ fn there_and_back(message: &Message) -> (rl2tp::ControlMessage, Message) {
     let mut writer = VecWriter::new();
     rl2tp::Message::<Vec<u8>>::Control(theirs.clone()).write(&mut writer);
     let mut octets = writer.data;
-    translate(&mut octets, true);
+    convert_flag_bit_order(&mut octets, true);
     let body = &octets[12..];
     (
         theirs,
@@ -192,7 +192,7 @@ fn outgoing() -> [Message; 3] {
 #[test]
 fn both_codecs_read_each_other() {
     for message in samples() {
-        let (theirs, back) = there_and_back(&message);
+        let (theirs, back) = round_trip_through_rl2tp(&message);
         assert_eq!(
             (theirs.tunnel_id, theirs.session_id, theirs.ns, theirs.nr),
             (7, 0, 3, 4)
@@ -202,8 +202,8 @@ fn both_codecs_read_each_other() {
 }
 
 #[test]
-fn they_see_the_values_that_we_wrote() {
-    let (theirs, _) = there_and_back(&samples()[0]);
+fn rl2tp_decodes_the_values_that_we_encoded() {
+    let (theirs, _) = round_trip_through_rl2tp(&samples()[0]);
     use rl2tp::avp::AVP;
     for avp in &theirs.avps {
         match avp {

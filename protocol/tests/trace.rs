@@ -26,7 +26,7 @@ const CDN: &str =
     "c802002f1001300300030004800800000000000e800800000001000380080000000e4004000b0000002e0001000000";
 const STOPCCN: &str = "c8020029100100000004000480080000000000048008000000092002800d0000000100060000627965";
 
-fn octets(hex: &str) -> Vec<u8> {
+fn decode_hex(hex: &str) -> Vec<u8> {
     (0..hex.len())
         .step_by(2)
         .map(|at| u8::from_str_radix(&hex[at..at + 2], 16).expect("hex"))
@@ -41,15 +41,20 @@ fn session(id: u16) -> SessionId {
     SessionId::new(id).expect("not zero")
 }
 
-fn both_ways(hex: &str, (to_tunnel, to_session): (u16, u16), (ns, nr): (u16, u16), message: Message) {
+fn assert_encodes_and_decodes(
+    hex: &str,
+    (to_tunnel, to_session): (u16, u16),
+    (ns, nr): (u16, u16),
+    message: Message,
+) {
     let header = ControlHeader {
         tunnel: TunnelId::new(to_tunnel),
         session: SessionId::new(to_session),
         ns,
         nr,
     };
-    assert_eq!(message.encode(header, None), octets(hex), "{message:?}");
-    let datagram = octets(hex);
+    assert_eq!(message.encode(header, None), decode_hex(hex), "{message:?}");
+    let datagram = decode_hex(hex);
     let Ok(Packet::Control(packet)) = header::decode(&datagram) else {
         panic!("a control message")
     };
@@ -73,8 +78,11 @@ fn tunnel_setup() {
         receive_window: 8,
         challenge: Some(ours.clone()),
     };
-    assert_eq!(Sccrq::peek_host_name(&octets(SCCRQ)[12..]), Some(&b"lac1"[..]));
-    both_ways(SCCRQ, (0, 0), (0, 0), Message::Sccrq(sccrq));
+    assert_eq!(
+        Sccrq::peek_host_name(&decode_hex(SCCRQ)[12..]),
+        Some(&b"lac1"[..])
+    );
+    assert_encodes_and_decodes(SCCRQ, (0, 0), (0, 0), Message::Sccrq(sccrq));
     let sccrp = Sccrp {
         framing: 3,
         bearer: None,
@@ -86,11 +94,11 @@ fn tunnel_setup() {
         response: Some(challenge::response(MessageType::Sccrp, &secret, &ours)),
         challenge: Some(theirs.clone()),
     };
-    both_ways(SCCRP, (0x1001, 0), (0, 1), Message::Sccrp(sccrp));
+    assert_encodes_and_decodes(SCCRP, (0x1001, 0), (0, 1), Message::Sccrp(sccrp));
     let scccn = Scccn {
         response: Some(challenge::response(MessageType::Scccn, &secret, &theirs)),
     };
-    both_ways(SCCCN, (0x2002, 0), (1, 1), Message::Scccn(scccn));
+    assert_encodes_and_decodes(SCCCN, (0x2002, 0), (1, 1), Message::Scccn(scccn));
 }
 
 #[test]
@@ -105,18 +113,18 @@ fn call_setup() {
         sub_address: None,
         vendor_avps: Vec::new(),
     };
-    both_ways(ICRQ, (0x2002, 0), (2, 1), Message::Icrq(icrq));
+    assert_encodes_and_decodes(ICRQ, (0x2002, 0), (2, 1), Message::Icrq(icrq));
     let icrp = Icrp {
         assigned_session_id: session(0x4004),
     };
-    both_ways(ICRP, (0x1001, 0x3003), (1, 3), Message::Icrp(icrp));
+    assert_encodes_and_decodes(ICRP, (0x1001, 0x3003), (1, 3), Message::Icrp(icrp));
     let iccn = Iccn {
         tx_speed: 100_000_000,
         framing_type: 1,
         rx_speed: Some(40_000_000),
         ..Iccn::default()
     };
-    both_ways(ICCN, (0x2002, 0x4004), (3, 2), Message::Iccn(Box::new(iccn)));
+    assert_encodes_and_decodes(ICCN, (0x2002, 0x4004), (3, 2), Message::Iccn(Box::new(iccn)));
 }
 
 #[test]
@@ -131,9 +139,9 @@ fn acknowledgements_and_hello() {
             ns,
             nr,
         };
-        assert_eq!(header.encode(0).to_vec(), octets(hex));
+        assert_eq!(header.encode(0).to_vec(), decode_hex(hex));
     }
-    both_ways(HELLO, (0x1001, 0), (2, 4), Message::Hello);
+    assert_encodes_and_decodes(HELLO, (0x1001, 0), (2, 4), Message::Hello);
 }
 
 #[test]
@@ -149,17 +157,17 @@ fn teardown() {
             text: Vec::new(),
         }],
     };
-    both_ways(CDN, (0x1001, 0x3003), (3, 4), Message::Cdn(cdn));
+    assert_encodes_and_decodes(CDN, (0x1001, 0x3003), (3, 4), Message::Cdn(cdn));
     let stop = StopCcn {
         assigned_tunnel_id: Some(tunnel(0x2002)),
         result: ResultCode::with_error(6, 0, "bye"),
     };
-    both_ways(STOPCCN, (0x1001, 0), (4, 4), Message::StopCcn(stop));
+    assert_encodes_and_decodes(STOPCCN, (0x1001, 0), (4, 4), Message::StopCcn(stop));
 }
 
 #[test]
 fn data_messages() {
-    let frame = octets("ff03c0210101000e010405d40506deadbeef");
+    let frame = decode_hex("ff03c0210101000e010405d40506deadbeef");
     let bare = DataHeader::short(tunnel(0x2002), session(0x4004));
     let numbered = DataHeader {
         with_length: true,
@@ -177,7 +185,7 @@ fn data_messages() {
         let mut datagram = vec![0; header.len()];
         header.write(frame.len(), &mut datagram).expect("it fits");
         datagram.extend_from_slice(&frame);
-        assert_eq!(datagram, octets(hex));
+        assert_eq!(datagram, decode_hex(hex));
         let Ok(Packet::Data(packet)) = header::decode(&datagram) else {
             panic!("a data message")
         };

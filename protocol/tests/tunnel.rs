@@ -9,7 +9,7 @@ use holdfast_protocol::iana::MessageType;
 use holdfast_protocol::message::*;
 use holdfast_protocol::*;
 use support::scripted::*;
-use support::{CLEAN, Pair, Side, dial, session, tunnel};
+use support::{CLEAN, ConnectionPair, Side, dial, session, tunnel};
 
 const VERSION: (bool, u16, u16, &[u8]) = (true, 0, 2, &[1, 0]);
 const FRAMING: (bool, u16, u16, &[u8]) = (true, 0, 3, &[0, 0, 0, 3]);
@@ -20,7 +20,7 @@ fn sccrq_fault(avps: &[(bool, u16, u16, &[u8])]) -> Fault {
     Message::decode(&body(1, avps), &Context::default()).expect_err("a fault")
 }
 
-fn stop_of(fault: &Fault) -> (u16, Option<u16>) {
+fn stopccn_codes(fault: &Fault) -> (u16, Option<u16>) {
     match fault.reaction() {
         Reaction::StopTunnel(result) => (result.result, result.error),
         other => panic!("{other:?}"),
@@ -35,7 +35,7 @@ fn s_14_assigned_tunnel_id_zero_is_dropped() {
 }
 
 #[test]
-fn s_15_missing_avps_are_named() {
+fn s_15_refusal_names_the_missing_avp() {
     assert_eq!(sccrq_fault(&[VERSION, FRAMING, HOST]).reaction(), Reaction::Drop);
     let cases: [(&[_], &str); 3] = [
         (&[FRAMING, HOST, TUNNEL], "AVP 0/2 is missing"),
@@ -45,7 +45,7 @@ fn s_15_missing_avps_are_named() {
     for (avps, text) in cases {
         let fault = sccrq_fault(avps);
         let refusal = Refusal::of_fault(tunnel(5), &fault).expect("addressable");
-        assert_eq!(refused(&refusal), (tunnel(0x1001), 2, Some(6)));
+        assert_eq!(decode_refusal(&refusal), (tunnel(0x1001), 2, Some(6)));
         assert_eq!(refusal.result.text, text.as_bytes());
     }
     let permissive = Context {
@@ -56,17 +56,17 @@ fn s_15_missing_avps_are_named() {
 }
 
 #[test]
-fn s_16_other_protocol_versions_are_refused_later_revisions_taken() {
+fn s_16_other_versions_are_refused_and_later_revisions_accepted() {
     let fault = sccrq_fault(&[(true, 0, 2, &[2, 0]), FRAMING, HOST, TUNNEL]);
-    assert_eq!(stop_of(&fault), (5, Some(1)));
+    assert_eq!(stopccn_codes(&fault), (5, Some(1)));
     let later = body(1, &[(true, 0, 2, &[1, 9]), FRAMING, HOST, TUNNEL]);
     assert!(Message::decode(&later, &Context::default()).is_ok());
 }
 
 #[test]
-fn s_17_host_names_are_octets_but_not_empty() {
+fn s_17_host_name_may_be_any_bytes_but_not_empty() {
     let fault = sccrq_fault(&[VERSION, FRAMING, (true, 0, 7, b""), TUNNEL]);
-    assert_eq!(stop_of(&fault), (2, Some(2)));
+    assert_eq!(stopccn_codes(&fault), (2, Some(2)));
     let long = [0xff; 1000];
     for name in [&long[..], b"\0\x1b\xfe"] {
         let octets = body(1, &[VERSION, FRAMING, (true, 0, 7, name), TUNNEL]);
@@ -77,13 +77,13 @@ fn s_17_host_names_are_octets_but_not_empty() {
         assert_eq!(sccrq.host_name, name);
     }
     let unknown = Refusal::new(tunnel(5), tunnel(0x1001), ResultCode::new(4));
-    assert_eq!(refused(&unknown), (tunnel(0x1001), 4, None));
+    assert_eq!(decode_refusal(&unknown), (tunnel(0x1001), 4, None));
 }
 
 #[test]
 fn s_18_a_window_of_zero_is_refused() {
     let fault = sccrq_fault(&[VERSION, FRAMING, HOST, TUNNEL, (true, 0, 10, &[0, 0])]);
-    assert_eq!(stop_of(&fault), (2, Some(3)));
+    assert_eq!(stopccn_codes(&fault), (2, Some(3)));
 }
 
 #[test]
@@ -92,62 +92,70 @@ fn s_19_a_challenge_without_a_secret_is_refused() {
         challenge: Some(vec![1; 16]),
         ..sccrq()
     };
-    let refusal = Scripted::lns(plain(), &sccrq).err().expect("refused");
-    assert_eq!(refused(&refusal), (tunnel(0x1001), 4, Some(0)));
-    let mut lac = Scripted::lac(plain());
+    let refusal = ScriptedPeer::lns(settings_without_secret(), &sccrq)
+        .err()
+        .expect("refused");
+    assert_eq!(decode_refusal(&refusal), (tunnel(0x1001), 4, Some(0)));
+    let mut lac = ScriptedPeer::lac(settings_without_secret());
     lac.drain();
     let sccrp = Sccrp {
         challenge: Some(vec![1; 16]),
         ..sccrp()
     };
-    assert_eq!(stopped(&lac.send(None, &Message::Sccrp(sccrp))), (4, Some(0)));
+    assert_eq!(
+        expect_stopccn(&lac.send(None, &Message::Sccrp(sccrp))),
+        (4, Some(0))
+    );
 }
 
 #[test]
-fn s_20_a_challenge_must_be_answered_rightly() {
+fn s_20_missing_or_wrong_challenge_response_stops_the_tunnel() {
     for response in [None, Some([0; 16])] {
-        let mut lns = Scripted::lns(challenging(), &sccrq()).expect("acceptable");
+        let mut lns = ScriptedPeer::lns(settings_with_challenge(), &sccrq()).expect("acceptable");
         lns.drain();
         assert_eq!(
-            stopped(&lns.send(None, &Message::Scccn(Scccn { response }))),
+            expect_stopccn(&lns.send(None, &Message::Scccn(Scccn { response }))),
             (4, Some(0))
         );
         assert!(matches!(lns.events()[..], [Event::Closed(CloseReason::Local(_))]));
     }
-    let mut lns = Scripted::lns(challenging(), &sccrq()).expect("acceptable");
+    let mut lns = ScriptedPeer::lns(settings_with_challenge(), &sccrq()).expect("acceptable");
     lns.drain();
     assert_eq!(
-        stopped(&lns.send_body(None, &body(3, &[(true, 0, 13, &[0; 15])]))),
+        expect_stopccn(&lns.send_body(None, &body(3, &[(true, 0, 13, &[0; 15])]))),
         (2, Some(2))
     );
-    let mut lns = Scripted::lns(challenging(), &sccrq()).expect("acceptable");
+    let mut lns = ScriptedPeer::lns(settings_with_challenge(), &sccrq()).expect("acceptable");
     let scccn = response_to(&lns.drain(), &secret());
     lns.send(None, &Message::Scccn(scccn));
     assert_eq!(lns.events(), [Event::Established]);
 }
 
 #[test]
-fn s_20_an_lns_that_cannot_prove_itself_is_refused() {
-    let mut lac = Scripted::lac(challenging());
+fn s_20_lac_refuses_an_lns_with_a_wrong_challenge_response() {
+    let mut lac = ScriptedPeer::lac(settings_with_challenge());
     lac.drain();
     let sccrp = Sccrp {
         response: Some([0; 16]),
         ..sccrp()
     };
-    assert_eq!(stopped(&lac.send(None, &Message::Sccrp(sccrp))), (4, Some(0)));
+    assert_eq!(
+        expect_stopccn(&lac.send(None, &Message::Sccrp(sccrp))),
+        (4, Some(0))
+    );
 }
 
 #[test]
-fn s_21_a_mirrored_challenge_and_a_response_for_another_message_fail() {
+fn s_21_reflected_challenge_response_is_rejected() {
     // Reflection attack: the peer sends the LNS's own challenge, and then returns the LNS's response.
     let mirrored = Sccrq {
         challenge: Some(vec![0x5a; 16]),
         ..sccrq()
     };
-    let mut lns = Scripted::lns(challenging(), &mirrored).expect("acceptable");
+    let mut lns = ScriptedPeer::lns(settings_with_challenge(), &mirrored).expect("acceptable");
     let sent = lns.drain();
     let [
-        Sent {
+        SentMessage {
             message: Some(Message::Sccrp(sccrp)),
             ..
         },
@@ -162,14 +170,17 @@ fn s_21_a_mirrored_challenge_and_a_response_for_another_message_fail() {
     let scccn = Scccn {
         response: sccrp.response,
     };
-    assert_eq!(stopped(&lns.send(None, &Message::Scccn(scccn))), (4, Some(0)));
+    assert_eq!(
+        expect_stopccn(&lns.send(None, &Message::Scccn(scccn))),
+        (4, Some(0))
+    );
 }
 
 #[test]
-fn s_22_the_higher_tie_breaker_gives_way() {
+fn s_22_the_higher_tie_breaker_loses() {
     let with = |tie_breaker| Settings {
         tie_breaker,
-        ..plain()
+        ..settings_without_secret()
     };
     let peer = |tie_breaker| Sccrq {
         tie_breaker,
@@ -184,7 +195,7 @@ fn s_22_the_higher_tie_breaker_gives_way() {
         (Some(1), None, Tie::Won, false),
     ];
     for (ours, theirs, tie, gone) in cases {
-        let mut lac = Scripted::lac(with(ours));
+        let mut lac = ScriptedPeer::lac(with(ours));
         assert_eq!(lac.connection.resolve_tie(lac.now, &peer(theirs)), tie);
         assert_eq!(lac.connection.is_finished(), gone, "{ours:?} {theirs:?}");
         let events = lac.events();
@@ -195,23 +206,26 @@ fn s_22_the_higher_tie_breaker_gives_way() {
 
 #[test]
 fn s_23_sccrp_to_the_answering_side_is_a_state_error() {
-    let mut lns = Scripted::lns(plain(), &sccrq()).expect("acceptable");
+    let mut lns = ScriptedPeer::lns(settings_without_secret(), &sccrq()).expect("acceptable");
     lns.drain();
-    assert_eq!(stopped(&lns.send(None, &Message::Sccrp(sccrp()))), (7, Some(0)));
+    assert_eq!(
+        expect_stopccn(&lns.send(None, &Message::Sccrp(sccrp()))),
+        (7, Some(0))
+    );
 }
 
 #[test]
-fn s_24_a_second_scccn_is_an_error_and_a_repeated_one_is_not() {
-    let mut lns = Scripted::open();
+fn s_24_second_scccn_is_an_error_unless_it_is_a_retransmission() {
+    let mut lns = ScriptedPeer::open();
     let scccn = body(3, &[]);
-    assert!(only_acknowledged(&lns.send_numbered(1, None, &scccn), 2));
+    assert!(only_acknowledged(&lns.send_with_ns(1, None, &scccn), 2));
     assert_eq!(lns.connection.state(), State::Established);
-    assert_eq!(stopped(&lns.send_body(None, &scccn)), (7, Some(0)));
+    assert_eq!(expect_stopccn(&lns.send_body(None, &scccn)), (7, Some(0)));
 }
 
 #[test]
-fn s_25_without_scccn_the_tunnel_is_given_up() {
-    let mut lns = Scripted::lns(plain(), &sccrq()).expect("acceptable");
+fn s_25_tunnel_times_out_without_scccn() {
+    let mut lns = ScriptedPeer::lns(settings_without_secret(), &sccrq()).expect("acceptable");
     lns.drain();
     // The SCCRP is acknowledged, but the SCCCN never comes.
     let zlb = header::ControlHeader {
@@ -223,13 +237,13 @@ fn s_25_without_scccn_the_tunnel_is_given_up() {
     .encode(0);
     lns.connection.handle_input(lns.now, &zlb).expect("valid");
     assert_eq!(lns.wait(Duration::from_secs(59)), []);
-    assert_eq!(stopped(&lns.wait(Duration::from_secs(1))), (1, Some(0)));
+    assert_eq!(expect_stopccn(&lns.wait(Duration::from_secs(1))), (1, Some(0)));
     assert!(matches!(lns.events()[..], [Event::Closed(CloseReason::Local(_))]));
 }
 
 #[test]
 fn s_26_stopccn_with_tunnel_id_zero_ends_a_half_open_tunnel() {
-    let mut lns = Scripted::lns(plain(), &sccrq()).expect("acceptable");
+    let mut lns = ScriptedPeer::lns(settings_without_secret(), &sccrq()).expect("acceptable");
     lns.drain();
     let stop = StopCcn {
         assigned_tunnel_id: Some(tunnel(0x1001)),
@@ -252,13 +266,13 @@ fn s_26_stopccn_with_tunnel_id_zero_ends_a_half_open_tunnel() {
 
 #[test]
 fn s_27_a_closed_tunnel_acknowledges_for_31_seconds() {
-    let mut lns = Scripted::open();
+    let mut lns = ScriptedPeer::open();
     let stop = body(4, &[(true, 0, 9, &[0x10, 0x01]), (true, 0, 1, &[0, 1])]);
     let ns = lns.ns;
     assert!(only_acknowledged(&lns.send_body(None, &stop), ns + 1));
     assert_eq!(lns.connection.state(), State::Closed);
     lns.wait(Duration::from_secs(30));
-    assert!(only_acknowledged(&lns.send_numbered(ns, None, &stop), ns + 1));
+    assert!(only_acknowledged(&lns.send_with_ns(ns, None, &stop), ns + 1));
     lns.events();
     lns.wait(Duration::from_secs(1));
     assert_eq!(lns.events(), [Event::Finished]);
@@ -274,8 +288,8 @@ fn s_27_a_closed_tunnel_acknowledges_for_31_seconds() {
 }
 
 #[test]
-fn s_28_a_stopccn_with_another_tunnel_id_is_obeyed() {
-    let mut lns = Scripted::open();
+fn s_28_stopccn_with_wrong_assigned_id_still_closes_the_tunnel() {
+    let mut lns = ScriptedPeer::open();
     let stop = StopCcn {
         assigned_tunnel_id: Some(tunnel(0x7777)),
         result: ResultCode::new(1),
@@ -288,10 +302,10 @@ fn s_28_a_stopccn_with_another_tunnel_id_is_obeyed() {
 }
 
 #[test]
-fn a_local_close_is_retransmitted_and_then_forgotten() {
-    let mut lns = Scripted::open();
+fn unacknowledged_stopccn_is_retransmitted_until_the_timeout() {
+    let mut lns = ScriptedPeer::open();
     lns.connection.close(lns.now, ResultCode::new(6));
-    assert_eq!(stopped(&lns.drain()), (6, None));
+    assert_eq!(expect_stopccn(&lns.drain()), (6, None));
     assert_eq!(lns.connection.state(), State::Closing);
     let again = lns.wait(Duration::from_secs(31));
     assert_eq!(again.len(), 5);
@@ -306,15 +320,15 @@ fn a_local_close_is_retransmitted_and_then_forgotten() {
 }
 
 #[test]
-fn hello_after_a_minute_of_silence_and_death_of_a_silent_peer() {
-    let mut lns = Scripted::open();
+fn idle_tunnel_sends_hello_and_closes_if_it_is_unanswered() {
+    let mut lns = ScriptedPeer::open();
     assert_eq!(lns.wait(Duration::from_secs(59)), []);
     lns.connection.note_received(lns.now);
     assert_eq!(lns.wait(Duration::from_secs(59)), []);
     let hello = lns.wait(Duration::from_secs(1));
     assert!(matches!(
         hello[..],
-        [Sent {
+        [SentMessage {
             message: Some(Message::Hello),
             ..
         }]
@@ -329,14 +343,18 @@ fn hello_after_a_minute_of_silence_and_death_of_a_silent_peer() {
 }
 
 #[test]
-fn s_40_a_peer_that_vanishes_is_given_up_after_31_seconds() {
-    let mut pair = Pair::new(plain(), plain(), CLEAN, 1);
+fn s_40_unresponsive_peer_times_out_after_31_seconds() {
+    let mut pair = ConnectionPair::new(settings_without_secret(), settings_without_secret(), CLEAN, 1);
     pair.lac.place_call(pair.now, session(1), dial(1)).expect("free");
     pair.run_for(Duration::from_secs(5));
     pair.path.loss = 100;
     let at = pair.now;
     pair.lns()
-        .close_call(at, support::answer_id(session(1)), Cdn::new(ResultCode::new(3)))
+        .close_call(
+            at,
+            support::lns_session_id(session(1)),
+            Cdn::new(ResultCode::new(3)),
+        )
         .expect("up");
     pair.run_for(Duration::from_secs(32));
     let closed = pair
@@ -348,7 +366,7 @@ fn s_40_a_peer_that_vanishes_is_given_up_after_31_seconds() {
 
 #[test]
 fn s_41_s_42_every_hello_is_acknowledged_even_with_a_session_id() {
-    let mut lns = Scripted::open();
+    let mut lns = ScriptedPeer::open();
     for session in [None, None, Some(77)] {
         let ns = lns.ns;
         assert!(only_acknowledged(&lns.send(session, &Message::Hello), ns + 1));
@@ -359,7 +377,7 @@ fn s_41_s_42_every_hello_is_acknowledged_even_with_a_session_id() {
 
 #[test]
 fn s_36_s_37_a_zlb_changes_nothing_and_is_never_acknowledged() {
-    let mut lns = Scripted::open();
+    let mut lns = ScriptedPeer::open();
     lns.connection.close(lns.now, ResultCode::new(1));
     lns.drain();
     let before = lns.connection.progress();
@@ -378,12 +396,12 @@ fn s_36_s_37_a_zlb_changes_nothing_and_is_never_acknowledged() {
 }
 
 #[test]
-fn both_sides_prove_themselves() {
+fn mutual_authentication_establishes_the_tunnel() {
     let lac = Settings {
         challenge: Some([1; 16]),
-        ..challenging()
+        ..settings_with_challenge()
     };
-    let mut pair = Pair::new(lac, challenging(), CLEAN, 1);
+    let mut pair = ConnectionPair::new(lac, settings_with_challenge(), CLEAN, 1);
     pair.run_for(Duration::from_secs(1));
     assert_eq!(pair.count(|event| *event == Event::Established), 2);
     assert_eq!(pair.lac.peer().host_name, b"holdfast");
@@ -391,8 +409,8 @@ fn both_sides_prove_themselves() {
 }
 
 #[test]
-fn a_repeated_sccrq_is_a_duplicate_of_this_tunnel() {
-    let mut lns = Scripted::lns(plain(), &sccrq()).expect("acceptable");
+fn retransmitted_sccrq_is_only_acknowledged() {
+    let mut lns = ScriptedPeer::lns(settings_without_secret(), &sccrq()).expect("acceptable");
     lns.drain();
     let header = header::ControlHeader {
         tunnel: None,
@@ -407,17 +425,20 @@ fn a_repeated_sccrq_is_a_duplicate_of_this_tunnel() {
 }
 
 #[test]
-fn s_20_a_secret_taken_away_during_setup_lets_nobody_in() {
-    let lns = Scripted::lns(challenging(), &sccrq()).expect("acceptable");
-    let connection = Connection::restore(plain(), lns.now, &lns.connection.snapshot());
-    let mut lns = Scripted { connection, ..lns };
+fn s_20_removing_the_secret_during_setup_fails_authentication() {
+    let lns = ScriptedPeer::lns(settings_with_challenge(), &sccrq()).expect("acceptable");
+    let connection = Connection::restore(settings_without_secret(), lns.now, &lns.connection.snapshot());
+    let mut lns = ScriptedPeer { connection, ..lns };
     let scccn = response_to(&lns.drain(), &secret());
-    assert_eq!(stopped(&lns.send(None, &Message::Scccn(scccn))), (4, Some(0)));
+    assert_eq!(
+        expect_stopccn(&lns.send(None, &Message::Scccn(scccn))),
+        (4, Some(0))
+    );
 }
 
 #[test]
-fn s_27_unanswered_messages_do_not_shorten_the_retention() {
-    let mut lns = Scripted::with_call(true);
+fn s_27_closed_tunnel_is_kept_31_seconds_despite_unacked_messages() {
+    let mut lns = ScriptedPeer::with_call(true);
     lns.connection
         .close_call(lns.now, session(0x4004), Cdn::new(ResultCode::new(3)))
         .expect("up");
@@ -442,12 +463,12 @@ fn s_27_unanswered_messages_do_not_shorten_the_retention() {
 }
 
 #[test]
-fn a_tunnel_is_small_and_shows_no_secret() {
+fn connection_fits_in_1_kib_and_debug_output_hides_the_secret() {
     assert!(
         size_of::<Connection>() <= 1024,
         "{} octets",
         size_of::<Connection>()
     );
-    let lns = Scripted::lns(challenging(), &sccrq()).expect("acceptable");
-    assert!(!format!("{:?} {:?}", lns.connection, challenging()).contains("tunnel-secret"));
+    let lns = ScriptedPeer::lns(settings_with_challenge(), &sccrq()).expect("acceptable");
+    assert!(!format!("{:?} {:?}", lns.connection, settings_with_challenge()).contains("tunnel-secret"));
 }

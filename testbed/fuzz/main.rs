@@ -4,8 +4,12 @@
 
 use std::sync::LazyLock;
 
-#[path = "../src/fuzz/targets/mod.rs"]
-pub mod targets;
+use fuzz::targets;
+
+#[path = "../src/fuzz"]
+pub mod fuzz {
+    pub mod targets;
+}
 
 static TARGET: LazyLock<targets::Target> = LazyLock::new(|| {
     let name = std::env::var(targets::SELECTOR).unwrap_or_default();

@@ -25,8 +25,8 @@ use holdfast_lab::{cleanup, node_program};
 use crate::restart::Error;
 
 pub use cluster::{ClusterResult, cluster};
-pub(crate) use forwarding::cpu::Used;
-pub use forwarding::{BY_KERNEL, Kind, PathOptions, quick_cells, results};
+pub(crate) use forwarding::cpu::CpuTime;
+pub use forwarding::{FAST_PATH_SHARE, ForwardingOptions, ServerKind, quick_case_names, results};
 pub use outage::{OutageResult, outage};
 pub use session_memory::{HoldResult, hold};
 pub use setup::{SetupResult, setup};
@@ -41,7 +41,7 @@ const LACS: u16 = 8;
 #[derive(Debug, clap::Args)]
 pub struct Options {
     #[command(flatten)]
-    path: PathOptions,
+    path: ForwardingOptions,
     /// Measure the setup rate: establish `--sessions` sessions as fast as possible
     #[arg(long)]
     setup: bool,
@@ -54,7 +54,8 @@ pub struct Options {
     /// Measure the setup rate of a three-node cluster, then its memory with N sessions (needs root)
     #[arg(long, value_name = "N")]
     cluster: Option<u32>,
-    /// Measure memory, queries, failover and recovery of a three-node cluster with N dual-stack sessions with fixed addresses (needs root)
+    /// Measure memory, queries, failover and recovery of a three-node cluster with N dual-stack sessions with
+    /// fixed addresses (needs root)
     #[arg(long, value_name = "N", num_args = 0..=1, default_missing_value = "500000", value_parser = clap::value_parser!(u32).range(1_000..=990_000))]
     scale: Option<u32>,
     /// Redial N such sessions in N / 10 tunnels twice, and kill the leader each time (needs root)
@@ -75,9 +76,11 @@ pub struct Options {
     /// Measure the frame rates of an Ethernet pseudowire, beside QEMU's, in this many rounds (needs root)
     #[arg(long, value_name = "ROUNDS", num_args = 0..=1, default_missing_value = "5", value_parser = clap::value_parser!(u8).range(1..))]
     ethernet: Option<u8>,
-    /// Measure the delay and loss of calls beside TCP transfers at a rate limit, and the same with CAKE (needs root)
+    /// Measure the delay and loss of calls beside TCP transfers at a rate limit, and the same with CAKE
+    /// (needs root)
     ///
-    /// Runs the cases whose name contains one of the comma-separated patterns, such as "10M-down" or "cake/". All cases take 25 minutes.
+    /// Runs the cases whose name contains one of the comma-separated patterns, such as "10M-down" or "cake/".
+    /// All cases take 25 minutes.
     #[arg(long, value_name = "PATTERNS", num_args = 0..=1, default_missing_value = "")]
     shaping: Option<String>,
     /// Measure how well an aggregate rate holds in a cluster of three, also during failures (needs root)
@@ -121,7 +124,7 @@ pub struct Options {
 
 /// The binary under test and the size of the load.
 #[derive(Clone, Debug)]
-pub struct Setting {
+pub struct BenchParams {
     pub program: PathBuf,
     /// The `holdfast-testbed` binary, which is spawned as the simulator.
     pub testbed: PathBuf,
@@ -154,7 +157,7 @@ impl Options {
         {
             cleanup::install()?;
         }
-        let setting = Setting {
+        let setting = BenchParams {
             program,
             testbed: std::env::current_exe()?,
             sessions: self.sessions,
@@ -246,20 +249,20 @@ impl Options {
 }
 
 /// Starts a new node and a simulator with `sessions` subscribers.
-fn start(setting: &Setting, sessions: u32) -> Result<(NodeUnderTest, Simulator), Error> {
+fn start(setting: &BenchParams, sessions: u32) -> Result<(NodeUnderTest, Simulator), Error> {
     let mut node = NodeUnderTest::new(&setting.program)?;
     node.daemon.start()?;
-    let simulator = simulate(setting, &node, sessions)?;
+    let simulator = start_simulator(setting, &node, sessions)?;
     Ok((node, simulator))
 }
 
 /// Starts a simulator with `sessions` subscribers for a running node. Each simulator gets a new source
 /// address, because the node throttles subscribers that redial repeatedly within seconds.
-fn simulate(setting: &Setting, node: &NodeUnderTest, sessions: u32) -> Result<Simulator, Error> {
-    static SITE: AtomicU8 = AtomicU8::new(1);
+fn start_simulator(setting: &BenchParams, node: &NodeUnderTest, sessions: u32) -> Result<Simulator, Error> {
+    static NEXT_SOURCE_HOST: AtomicU8 = AtomicU8::new(1);
     let plan = Plan {
         target: node.daemon.address(),
-        source: Ipv4Addr::new(127, 0, 0, SITE.fetch_add(1, Relaxed)).into(),
+        source: Ipv4Addr::new(127, 0, 0, NEXT_SOURCE_HOST.fetch_add(1, Relaxed)).into(),
         lacs: LACS,
         tunnels: setting.tunnels,
         sessions,
@@ -276,14 +279,14 @@ fn open_tunnels(simulator: &mut Simulator, tunnels: u32) -> Result<(), Error> {
     simulator.wait_until("all tunnels up", Duration::from_secs(60), |report| {
         report.sessions_open == u64::from(tunnels)
     })?;
-    release(simulator)?;
-    simulator.ask(&Command::ResetMeasurements)?;
+    hang_up_all(simulator)?;
+    simulator.request(&Command::ResetMeasurements)?;
     Ok(())
 }
 
 /// Ends every call and waits until the node has acknowledged each CDN.
-fn release(simulator: &mut Simulator) -> Result<(), Error> {
-    simulator.ask(&Command::HangUp {
+fn hang_up_all(simulator: &mut Simulator) -> Result<(), Error> {
+    simulator.request(&Command::HangUp {
         from: 0,
         sessions: None,
         by: Default::default(),

@@ -21,24 +21,25 @@ use std::time::Duration;
 
 use holdfast_host::apt::install_missing;
 use holdfast_lab::caller::v3::Transport;
-use holdfast_lab::cluster::NEEDED;
+use holdfast_lab::cluster::CHAOS_PROGRAMS;
 use holdfast_lab::cluster::error::Result;
-use holdfast_lab::cluster::fixture::{ROUNDS, SOAK_SECONDS, Setting, Stage};
-use holdfast_lab::cluster::router::{Program, Routers};
-use holdfast_lab::cluster::scenario_result::{self, Summary, Verdict};
-use holdfast_lab::cluster::topology::{Bed, Settings};
+use holdfast_lab::cluster::fixture::{ChaosFixture, ROUNDS, SOAK_SECONDS, ScenarioParams};
+use holdfast_lab::cluster::router::{RouterSetup, RoutingDaemon};
+use holdfast_lab::cluster::scenario_result::{self, ScenarioResult, Summary};
+use holdfast_lab::cluster::topology::{ChaosLab, Settings};
 use holdfast_lab::image::Image;
 use holdfast_lab::{cleanup, node_program};
 
 use scenarios::soak;
 
-pub use scenarios::{Needs, Scenario};
+pub use scenarios::{LabRequirement, Scenario};
 
 /// Programs and packages required to build the real client's image.
-const NEEDED_BY_CLIENT: &[(&str, &str)] = &[("dpkg-deb", "dpkg"), ("tar", "tar"), ("chroot", "coreutils")];
+const CLIENT_IMAGE_PROGRAMS: &[(&str, &str)] =
+    &[("dpkg-deb", "dpkg"), ("tar", "tar"), ("chroot", "coreutils")];
 
 /// Two serving nodes plus the witness.
-const WITH_WITNESS: u8 = 3;
+const NODES_WITH_WITNESS: u8 = 3;
 
 /// Options of `chaos`.
 #[derive(Debug, clap::Args)]
@@ -72,7 +73,7 @@ pub struct Options {
     bfd_ms: u32,
     /// Routing daemon on the two routers
     #[arg(long, value_enum, default_value_t)]
-    routers: Program,
+    routers: RoutingDaemon,
     /// Number of random failures in the `links` scenario
     #[arg(long, default_value_t = ROUNDS)]
     rounds: u32,
@@ -118,11 +119,11 @@ impl Options {
         let image = if self.without_client {
             None
         } else {
-            install_missing(NEEDED_BY_CLIENT)?;
+            install_missing(CLIENT_IMAGE_PROGRAMS)?;
             Some(Image::prepare()?)
         };
         let seed = self.seed.unwrap_or_else(rand::random);
-        let setting = Setting {
+        let setting = ScenarioParams {
             sessions: self.sessions,
             tunnels: self.tunnels,
             seed,
@@ -130,27 +131,31 @@ impl Options {
             sequencing: self.sequencing,
         };
         let mut verdicts = Vec::new();
-        let kinds = chosen.iter().map(|scenario| BedKind::of(scenario.needs));
+        let kinds = chosen.iter().map(|scenario| LabKind::of(scenario.needs));
         for kind in std::collections::BTreeSet::from_iter(kinds) {
             let fit: Vec<_> = chosen
                 .iter()
-                .filter(|scenario| BedKind::of(scenario.needs) == kind)
+                .filter(|scenario| LabKind::of(scenario.needs) == kind)
                 .copied()
                 .collect();
             let setting = match kind {
-                BedKind::WithRadius | BedKind::RolledBack => setting.small(),
+                LabKind::WithRadius | LabKind::RolledBack => setting.small(),
                 _ => setting,
             };
             let (first, next) = self.programs(kind, &program)?;
-            let bed = self.bed(kind, seed, &first, next.as_deref());
-            let routers = Routers {
+            let bed = self.lab_settings(kind, seed, &first, next.as_deref());
+            let routers = RouterSetup {
                 program: self.routers,
-                apart: kind == BedKind::Apart,
+                apart: kind == LabKind::Apart,
             };
-            let mut stage = Stage::open(Bed::build_between(&bed, routers)?, setting, image.clone())?;
+            let mut stage = ChaosFixture::open(
+                ChaosLab::build_with_routers(&bed, routers)?,
+                setting,
+                image.clone(),
+            )?;
             stage.rounds = self.rounds;
             stage.duration = Duration::from_secs(self.duration);
-            verdicts.extend(play_all(&mut stage, &fit)?);
+            verdicts.extend(run_scenarios(&mut stage, &fit)?);
         }
         if verdicts.len() > 1 {
             print!("{}", scenario_result::table(&verdicts));
@@ -158,7 +163,7 @@ impl Options {
         if self.json {
             println!("{}", json(&verdicts)?);
         }
-        let passed = verdicts.iter().all(Verdict::passed);
+        let passed = verdicts.iter().all(ScenarioResult::passed);
         Ok(if passed {
             ExitCode::SUCCESS
         } else {
@@ -167,17 +172,17 @@ impl Options {
     }
 
     /// Returns the binary with which the nodes start, and the one to which they are upgraded.
-    fn programs(&self, kind: BedKind, current: &Path) -> std::io::Result<(PathBuf, Option<PathBuf>)> {
+    fn programs(&self, kind: LabKind, current: &Path) -> std::io::Result<(PathBuf, Option<PathBuf>)> {
         let current = current.to_owned();
         Ok(match (kind, &self.previous) {
-            (BedKind::RolledBack | BedKind::PreviousPair, Some(previous)) => {
+            (LabKind::RolledBack | LabKind::PreviousPair, Some(previous)) => {
                 (previous.canonicalize()?, Some(current))
             }
-            (BedKind::RolledBack | BedKind::PreviousPair, None) => (
+            (LabKind::RolledBack | LabKind::PreviousPair, None) => (
                 node_program::build_release(node_program::PREVIOUS_RELEASE)?,
                 Some(current),
             ),
-            (BedKind::Upgraded, _) => {
+            (LabKind::Upgraded, _) => {
                 println!(
                     "building a simulated later release, with one more field and a higher session table version"
                 );
@@ -187,27 +192,33 @@ impl Options {
         })
     }
 
-    fn bed(&self, kind: BedKind, seed: u64, program: &Path, next_program: Option<&Path>) -> Settings {
-        let witness = kind == BedKind::WithWitness;
+    fn lab_settings(
+        &self,
+        kind: LabKind,
+        seed: u64,
+        program: &Path,
+        next_program: Option<&Path>,
+    ) -> Settings {
+        let witness = kind == LabKind::WithWitness;
         Settings {
             program: program.to_owned(),
             next_program: next_program.map(Path::to_owned),
             nodes: match kind {
-                BedKind::WithWitness => WITH_WITNESS,
-                BedKind::Pair | BedKind::PreviousPair => 2,
+                LabKind::WithWitness => NODES_WITH_WITNESS,
+                LabKind::Pair | LabKind::PreviousPair => 2,
                 _ => self.nodes,
             },
             witness,
             bfd_ms: self.bfd_ms,
-            radius: matches!(kind, BedKind::WithRadius | BedKind::RolledBack),
-            onward: kind == BedKind::WithNextLns,
-            ipsec: kind == BedKind::WithIpsec,
-            mppe: kind == BedKind::WithMppe || (self.mppe && kind == BedKind::Standing),
+            radius: matches!(kind, LabKind::WithRadius | LabKind::RolledBack),
+            onward: kind == LabKind::WithNextLns,
+            ipsec: kind == LabKind::WithIpsec,
+            mppe: kind == LabKind::WithMppe || (self.mppe && kind == LabKind::Standing),
             l2tpv3: match kind {
-                BedKind::WithL2tpv3 | BedKind::RolledBack => self.l2tpv3.or(Some(Transport::Ip)),
+                LabKind::WithL2tpv3 | LabKind::RolledBack => self.l2tpv3.or(Some(Transport::Ip)),
                 _ => self
                     .l2tpv3
-                    .filter(|_| matches!(kind, BedKind::Standing | BedKind::WithRadius)),
+                    .filter(|_| matches!(kind, LabKind::Standing | LabKind::WithRadius)),
             },
             lines: true,
             seed,
@@ -216,7 +227,7 @@ impl Options {
     }
 
     fn chosen(&self) -> std::result::Result<Vec<Scenario>, String> {
-        let fits = |scenario: &&Scenario| self.nodes > 1 || scenario.needs == Needs::Anything;
+        let fits = |scenario: &&Scenario| self.nodes > 1 || scenario.needs == LabRequirement::Anything;
         if self.all {
             return Ok(all_but_soak().filter(fits).copied().collect());
         }
@@ -241,7 +252,7 @@ pub fn scenario_names() -> impl Iterator<Item = &'static str> {
     all_but_soak().map(|scenario| scenario.name)
 }
 
-/// Prepares the host for a [`Bed`].
+/// Prepares the host for a [`ChaosLab`].
 ///
 /// # Errors
 /// The process is not root, or a package cannot be installed.
@@ -250,13 +261,13 @@ pub fn prepare() -> std::result::Result<(), Box<dyn std::error::Error>> {
         return Err("the lab uses network namespaces; run this command as root".into());
     }
     cleanup::install_for_namespaces()?;
-    install_missing(NEEDED)?;
+    install_missing(CHAOS_PROGRAMS)?;
     Ok(())
 }
 
 /// A lab configuration. Scenarios of the same kind share one lab.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum BedKind {
+enum LabKind {
     Standing,
     Upgraded,
     RolledBack,
@@ -272,28 +283,28 @@ enum BedKind {
     WithL2tpv3,
 }
 
-impl BedKind {
-    fn of(needs: Needs) -> Self {
+impl LabKind {
+    fn of(needs: LabRequirement) -> Self {
         match needs {
-            Needs::Anything | Needs::Cluster => Self::Standing,
-            Needs::Upgrade => Self::Upgraded,
-            Needs::PreviousRelease => Self::RolledBack,
-            Needs::Apart => Self::Apart,
-            Needs::Pair => Self::Pair,
-            Needs::PreviousPair => Self::PreviousPair,
-            Needs::Recovery => Self::Recovered,
-            Needs::Witness => Self::WithWitness,
-            Needs::Radius => Self::WithRadius,
-            Needs::Onward => Self::WithNextLns,
-            Needs::Ipsec => Self::WithIpsec,
-            Needs::Mppe => Self::WithMppe,
-            Needs::L2tpv3 => Self::WithL2tpv3,
+            LabRequirement::Anything | LabRequirement::Cluster => Self::Standing,
+            LabRequirement::Upgrade => Self::Upgraded,
+            LabRequirement::PreviousRelease => Self::RolledBack,
+            LabRequirement::Apart => Self::Apart,
+            LabRequirement::Pair => Self::Pair,
+            LabRequirement::PreviousPair => Self::PreviousPair,
+            LabRequirement::Recovery => Self::Recovered,
+            LabRequirement::Witness => Self::WithWitness,
+            LabRequirement::Radius => Self::WithRadius,
+            LabRequirement::Onward => Self::WithNextLns,
+            LabRequirement::Ipsec => Self::WithIpsec,
+            LabRequirement::Mppe => Self::WithMppe,
+            LabRequirement::L2tpv3 => Self::WithL2tpv3,
         }
     }
 }
 
 /// Runs scenarios on one fixture and prints a result line for each.
-pub fn play_all(stage: &mut Stage, chosen: &[Scenario]) -> Result<Vec<Verdict>> {
+pub fn run_scenarios(stage: &mut ChaosFixture, chosen: &[Scenario]) -> Result<Vec<ScenarioResult>> {
     let mut verdicts = Vec::new();
     for scenario in chosen {
         stage.begin()?;
@@ -317,7 +328,7 @@ pub fn play_all(stage: &mut Stage, chosen: &[Scenario]) -> Result<Vec<Verdict>> 
 }
 
 /// Serializes a single result as it is, and several results as a summary.
-fn json(verdicts: &[Verdict]) -> serde_json::Result<String> {
+fn json(verdicts: &[ScenarioResult]) -> serde_json::Result<String> {
     match verdicts {
         [verdict] => serde_json::to_string(verdict),
         several => serde_json::to_string(&Summary::of(several)),

@@ -9,7 +9,8 @@ use std::process::ExitCode;
 use holdfast_config::generated_docs::with_key_tables;
 use holdfast_host::toolchain::workspace;
 
-/// Regenerates the key tables of the configuration reference, the references of metrics and alerts, and the chart's schema.
+/// Regenerates the key tables of the configuration reference, the references of metrics and alerts, and the
+/// chart's schema.
 pub fn write_schema() -> Result<ExitCode, Box<dyn std::error::Error>> {
     let page = workspace().join("docs/configuration.md");
     let text = with_key_tables(&fs::read_to_string(&page)?)

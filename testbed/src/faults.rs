@@ -32,7 +32,11 @@ use error::Outcome;
 pub use error::Error;
 
 /// A scenario's name, description and entry point.
-type Scenario = (&'static str, &'static str, fn(&Setting) -> Result<Outcome, Error>);
+type Scenario = (
+    &'static str,
+    &'static str,
+    fn(&FaultParams) -> Result<Outcome, Error>,
+);
 
 const SCENARIOS: &[Scenario] = &[
     (
@@ -43,7 +47,7 @@ const SCENARIOS: &[Scenario] = &[
     (
         "panic-loop",
         "a session and a tunnel that keep panicking are closed and counted",
-        panics::endless,
+        panics::panic_loop,
     ),
     (
         "shards",
@@ -63,7 +67,7 @@ const SCENARIOS: &[Scenario] = &[
     (
         "stall",
         "a node that was suspended discards the packets queued in the meantime; sessions stay up",
-        stall::thrice,
+        stall::discards_backlog,
     ),
     (
         "frozen",
@@ -171,7 +175,7 @@ pub struct Options {
 
 /// Parameters of all scenarios.
 #[derive(Clone, Debug)]
-struct Setting {
+struct FaultParams {
     /// The `holdfast` program.
     program: PathBuf,
     /// The `holdfast-testbed` binary, which is spawned as the simulator.
@@ -193,7 +197,7 @@ impl Options {
         if let Some(name) = self.scenario.iter().find(|name| !known(name)) {
             return Err(format!("unknown scenario {name}; see --list").into());
         }
-        let setting = Setting {
+        let setting = FaultParams {
             program: node_program::find_or_build(self.program.as_deref())?,
             testbed: std::env::current_exe()?,
             seed: self.seed.unwrap_or_else(rand::random),
@@ -202,7 +206,7 @@ impl Options {
         let mut passed = true;
         for scenario in SCENARIOS {
             if self.scenario.is_empty() || self.scenario.iter().any(|name| name == scenario.0) {
-                passed &= play(scenario, &setting);
+                passed &= run_scenario(scenario, &setting);
             }
         }
         Ok(if passed {
@@ -214,7 +218,7 @@ impl Options {
 }
 
 /// Runs one scenario and prints its result. Returns `false` if it failed.
-fn play((name, _, scenario): &Scenario, setting: &Setting) -> bool {
+fn run_scenario((name, _, scenario): &Scenario, setting: &FaultParams) -> bool {
     let begun = Instant::now();
     match scenario(setting) {
         Ok(Outcome::Held(what)) => println!("ok   {name}: {what} ({:.1} s)", begun.elapsed().as_secs_f64()),

@@ -8,21 +8,21 @@ mod targets;
 use std::process::{Command, ExitCode};
 use std::time::Duration;
 
-use holdfast_host::command::own_program;
+use holdfast_host::command::current_executable;
 
 use self::targets::Target;
-use crate::suites::cargo::transcribe;
-use crate::suites::parallel::side_by_side;
+use crate::suites::cargo::run_captured;
+use crate::suites::parallel::parallel_map;
 use crate::suites::{Context, Outcome};
 
 /// Fuzzing time per target in the test command.
 const QUICK_SECONDS: u32 = 5;
-const LONG: Extent = Extent::Seconds(120);
-const AT_ONCE: usize = 2;
+const LONG: FuzzBudget = FuzzBudget::Seconds(120);
+const PARALLEL_TARGETS: usize = 2;
 /// A target that exceeds its time by this much is considered hung.
 const OVERTIME: Duration = Duration::from_secs(60);
 /// Timeout with `--runs`. Enough for ten million runs of the slowest target.
-const RUNS_LIMIT: Duration = Duration::from_secs(6 * 3600);
+const RUNS_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 /// Prefix of the line in which libFuzzer reports its number of runs.
 const RUNS: &str = "stat::number_of_executed_units:";
 
@@ -44,7 +44,7 @@ pub struct Arguments {
 
 /// How long to fuzz each target.
 #[derive(Debug, Clone, Copy)]
-enum Extent {
+enum FuzzBudget {
     Seconds(u32),
     Runs(u64),
 }
@@ -53,8 +53,8 @@ enum Extent {
 pub fn run(context: &Context) -> Outcome {
     let seed = rand::random::<u64>().to_string();
     // Each target has its own process, so that a hang or an abort names the target.
-    let mut outcome = run_all(targets::ALL, Extent::Seconds(QUICK_SECONDS), |target| {
-        let mut command = Command::new(own_program());
+    let mut outcome = run_all(targets::ALL, FuzzBudget::Seconds(QUICK_SECONDS), |target| {
+        let mut command = Command::new(current_executable());
         command.args([
             "fuzz",
             "--only",
@@ -76,7 +76,7 @@ pub fn run(context: &Context) -> Outcome {
 pub fn command(arguments: &Arguments) -> ExitCode {
     let extent = arguments
         .runs
-        .map_or(Extent::Seconds(arguments.seconds), Extent::Runs);
+        .map_or(FuzzBudget::Seconds(arguments.seconds), FuzzBudget::Runs);
     let targets = if arguments.only.is_empty() {
         targets::ALL
     } else {
@@ -101,7 +101,7 @@ fn parse_target(name: &str) -> Result<Target, String> {
     targets::find(name).ok_or_else(|| format!("the targets are {}", names.join(", ")))
 }
 
-fn mutate(target: Target, seed: u64, extent: Extent) -> Result<(), String> {
+fn mutate(target: Target, seed: u64, extent: FuzzBudget) -> Result<(), String> {
     let runs = mutation::fuzz(target, &seeds::of(target)?, seed, extent).map_err(|input| {
         let (name, hex) = (target.name, input.iter().map(|byte| format!("{byte:02x}")));
         format!(
@@ -113,7 +113,7 @@ fn mutate(target: Target, seed: u64, extent: Extent) -> Result<(), String> {
     Ok(())
 }
 
-fn with_libfuzzer(targets: &[Target], extent: Extent) -> Outcome {
+fn with_libfuzzer(targets: &[Target], extent: FuzzBudget) -> Outcome {
     match guided::build() {
         Ok(program) => run_all(targets, extent, |target| {
             guided::command(&program, target, extent)
@@ -124,7 +124,7 @@ fn with_libfuzzer(targets: &[Target], extent: Extent) -> Outcome {
 
 fn run_all(
     targets: &[Target],
-    extent: Extent,
+    extent: FuzzBudget,
     command: impl Fn(Target) -> Result<Command, String> + Sync,
 ) -> Outcome {
     let run = |target: &Target| {
@@ -133,18 +133,18 @@ fn run_all(
             command(*target).and_then(|command| run_one(*target, extent, command)),
         )
     };
-    side_by_side(targets, AT_ONCE, run).into_iter().collect()
+    parallel_map(targets, PARALLEL_TARGETS, run).into_iter().collect()
 }
 
-fn run_one(target: Target, extent: Extent, mut command: Command) -> Result<(), String> {
+fn run_one(target: Target, extent: FuzzBudget, mut command: Command) -> Result<(), String> {
     // The target `log` needs a real lock file, which should cost no disk access.
     let temporary = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir());
     let temporary = temporary.map_err(|error| format!("a temporary directory: {error}"))?;
     let limit = match extent {
-        Extent::Seconds(seconds) => Duration::from_secs(seconds.into()) + OVERTIME,
-        Extent::Runs(_) => RUNS_LIMIT,
+        FuzzBudget::Seconds(seconds) => Duration::from_secs(seconds.into()) + OVERTIME,
+        FuzzBudget::Runs(_) => RUNS_TIMEOUT,
     };
-    let (success, transcript) = transcribe(command.env("TMPDIR", temporary.path()), limit);
+    let (success, transcript) = run_captured(command.env("TMPDIR", temporary.path()), limit);
     let runs = transcript.lines().find_map(|line| line.strip_prefix(RUNS));
     let verdict = if success { "ok" } else { "FAILED" };
     println!(

@@ -27,7 +27,7 @@ mod session_survival;
 mod trunk;
 mod unique;
 
-pub use self::ride_through::AUDIT;
+pub use self::ride_through::AUDIT_DURATION;
 use crate::sim::{Fact, World};
 
 /// A violated invariant.
@@ -51,11 +51,11 @@ trait Invariant {
 /// The state of all invariant checks.
 #[derive(Debug, Default)]
 pub struct Invariants {
-    alive: no_unexpected_exit::Alive,
+    alive: no_unexpected_exit::NoUnexpectedExit,
     raft: raft::Raft,
     durable: durable::Durable,
-    opened: open_rows::Opened,
-    negotiated: ppp_negotiation::Negotiated,
+    opened: open_rows::OpenRows,
+    negotiated: ppp_negotiation::PppNegotiation,
     acknowledged: acknowledged::Acknowledged,
     payload: payload::Payload,
     receive_state: receive_state::ReceiveState,
@@ -63,17 +63,17 @@ pub struct Invariants {
     redial: redial::Redial,
     relayed: relayed::Relayed,
     ride_through: ride_through::RideThrough,
-    subscriber: frame_delivery::Subscriber,
+    subscriber: frame_delivery::FrameDelivery,
     addresses: addresses::Addresses,
     accounting: accounting::Accounting,
     bills: billing::Bills,
     counters: counters::Counters,
-    kept: session_survival::Kept,
-    keys: mppe_keys::Keys,
-    judged: radius_authorization::Judged,
-    half_dead: one_sided_sessions::HalfDead,
+    kept: session_survival::SessionSurvival,
+    keys: mppe_keys::MppeKeyUse,
+    judged: radius_authorization::RadiusAuthorization,
+    half_dead: one_sided_sessions::OneSidedSessions,
     trunk: trunk::Trunk,
-    ways: reachability::Ways,
+    ways: reachability::DegradedHandover,
 }
 
 impl Invariants {
@@ -83,29 +83,29 @@ impl Invariants {
     /// The first violation.
     pub fn check(&mut self, world: &World, facts: &[Fact]) -> Result<(), Violation> {
         for fact in facts {
-            one(&mut self.alive, world, fact)?;
-            one(&mut self.raft, world, fact)?;
-            one(&mut self.durable, world, fact)?;
-            one(&mut self.opened, world, fact)?;
-            one(&mut self.negotiated, world, fact)?;
-            one(&mut self.acknowledged, world, fact)?;
-            one(&mut self.payload, world, fact)?;
-            one(&mut self.receive_state, world, fact)?;
-            one(&mut self.unique, world, fact)?;
-            one(&mut self.redial, world, fact)?;
-            one(&mut self.relayed, world, fact)?;
-            one(&mut self.ride_through, world, fact)?;
-            one(&mut self.subscriber, world, fact)?;
-            one(&mut self.addresses, world, fact)?;
-            one(&mut self.accounting, world, fact)?;
-            one(&mut self.bills, world, fact)?;
-            one(&mut self.counters, world, fact)?;
-            one(&mut self.kept, world, fact)?;
-            one(&mut self.keys, world, fact)?;
-            one(&mut self.judged, world, fact)?;
-            one(&mut self.half_dead, world, fact)?;
-            one(&mut self.trunk, world, fact)?;
-            one(&mut self.ways, world, fact)?;
+            check_one(&mut self.alive, world, fact)?;
+            check_one(&mut self.raft, world, fact)?;
+            check_one(&mut self.durable, world, fact)?;
+            check_one(&mut self.opened, world, fact)?;
+            check_one(&mut self.negotiated, world, fact)?;
+            check_one(&mut self.acknowledged, world, fact)?;
+            check_one(&mut self.payload, world, fact)?;
+            check_one(&mut self.receive_state, world, fact)?;
+            check_one(&mut self.unique, world, fact)?;
+            check_one(&mut self.redial, world, fact)?;
+            check_one(&mut self.relayed, world, fact)?;
+            check_one(&mut self.ride_through, world, fact)?;
+            check_one(&mut self.subscriber, world, fact)?;
+            check_one(&mut self.addresses, world, fact)?;
+            check_one(&mut self.accounting, world, fact)?;
+            check_one(&mut self.bills, world, fact)?;
+            check_one(&mut self.counters, world, fact)?;
+            check_one(&mut self.kept, world, fact)?;
+            check_one(&mut self.keys, world, fact)?;
+            check_one(&mut self.judged, world, fact)?;
+            check_one(&mut self.half_dead, world, fact)?;
+            check_one(&mut self.trunk, world, fact)?;
+            check_one(&mut self.ways, world, fact)?;
         }
         Ok(())
     }
@@ -119,7 +119,7 @@ impl Invariants {
     }
 }
 
-fn one<I: Invariant>(invariant: &mut I, world: &World, fact: &Fact) -> Result<(), Violation> {
+fn check_one<I: Invariant>(invariant: &mut I, world: &World, fact: &Fact) -> Result<(), Violation> {
     invariant.check(world, fact).map_err(|what| Violation {
         invariant: I::NAME,
         what,

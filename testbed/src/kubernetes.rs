@@ -22,15 +22,15 @@ use holdfast_host::apt::install_missing;
 use holdfast_host::{Error, Result};
 use holdfast_lab::{cleanup, node_program};
 
-use fixture::{Seen, Stage};
-use release::Release;
+use fixture::{ChartFixture, OperationResult};
+use release::HelmRelease;
 
 /// Only nodes with this label are used.
 pub const LABEL: &str = "holdfast.test/destroy=yes";
 
 /// Options that select the Kubernetes cluster and supply its site-specific commands.
 #[derive(Clone, Debug, Default, clap::Args)]
-pub struct Place {
+pub struct ClusterAccess {
     /// Context in the kubeconfig; nodes labelled holdfast.test/destroy=yes are drained and destroyed
     #[arg(long, value_name = "NAME")]
     pub context: Option<String>,
@@ -65,7 +65,7 @@ pub struct Options {
     #[arg(long)]
     list: bool,
     #[command(flatten)]
-    place: Place,
+    place: ClusterAccess,
     /// Number of sessions
     #[arg(long, default_value_t = 200)]
     sessions: u32,
@@ -88,7 +88,7 @@ impl Options {
         }
         cleanup::install_for_namespaces()?;
         let program = node_program::find_or_build(self.program.as_deref())?;
-        let seen = play(
+        let seen = run_scenarios(
             &self.place,
             &program,
             self.previous.as_deref(),
@@ -96,7 +96,7 @@ impl Options {
             &self.scenario,
         )?;
         print!("{}", table(&seen));
-        Ok(match seen.iter().all(Seen::is_nothing) {
+        Ok(match seen.iter().all(OperationResult::is_undisturbed) {
             true => ExitCode::SUCCESS,
             false => ExitCode::FAILURE,
         })
@@ -104,13 +104,13 @@ impl Options {
 }
 
 /// Installs the chart and runs the named scenarios, or all of them if `names` is empty.
-pub fn play(
-    place: &Place,
+pub fn run_scenarios(
+    place: &ClusterAccess,
     program: &Path,
     previous: Option<&Path>,
     sessions: u32,
     names: &[String],
-) -> Result<Vec<Seen>> {
+) -> Result<Vec<OperationResult>> {
     let chosen = scenarios::named(names).map_err(Error::unmet)?;
     let context = place.context.as_deref().ok_or_else(|| {
         Error::unmet(format!(
@@ -118,10 +118,10 @@ pub fn play(
         ))
     })?;
     install_missing(&[("bird", "bird2"), ("ip", "iproute2")])?;
-    let release = Release::prepare(context, place, program, previous)?;
-    let mut stage = Stage::open(release, place, sessions)?;
+    let release = HelmRelease::prepare(context, place, program, previous)?;
+    let mut stage = ChartFixture::open(release, place, sessions)?;
     if previous.is_some() {
-        scenarios::leave_previous_release(&mut stage)?;
+        scenarios::upgrade_from_previous_release(&mut stage)?;
     }
     for scenario in chosen {
         println!("{}: {}", scenario.name, scenario.about);
@@ -131,7 +131,7 @@ pub fn play(
 }
 
 /// Formats the results as the Markdown table in the manual.
-pub fn table(seen: &[Seen]) -> String {
+pub fn table(seen: &[OperationResult]) -> String {
     let mut text =
         "| Operation | Sessions lost | Renegotiated | Longest gap | Duration |\n|---|---|---|---|---|\n"
             .to_owned();

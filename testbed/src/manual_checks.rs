@@ -23,7 +23,7 @@ pub struct Page {
 }
 
 /// A fenced code block.
-struct Fragment<'a> {
+struct CodeBlock<'a> {
     language: &'a str,
     text: String,
 }
@@ -42,7 +42,7 @@ pub fn pages() -> Vec<Page> {
 }
 
 impl Page {
-    fn fragments(&self) -> Vec<Fragment<'_>> {
+    fn code_blocks(&self) -> Vec<CodeBlock<'_>> {
         let mut fragments = Vec::new();
         let mut lines = self.text.lines();
         while let Some(line) = lines.next() {
@@ -54,7 +54,7 @@ impl Page {
                 .take_while(|line| !line.trim_start().starts_with("```"))
                 .collect();
             let text = inside.join("\n");
-            fragments.push(Fragment { language, text });
+            fragments.push(CodeBlock { language, text });
         }
         fragments
     }
@@ -92,7 +92,7 @@ impl Page {
 }
 
 /// Returns the argument parser and the arguments, if the line runs one of the project's programs.
-fn call(line: &str) -> Option<(clap::Command, Vec<&str>)> {
+fn parse_invocation(line: &str) -> Option<(clap::Command, Vec<&str>)> {
     let words: Vec<&str> = line.split_whitespace().collect();
     let rest = |from: usize| words[from..].to_vec();
     let dist = |name| {
@@ -113,11 +113,11 @@ fn call(line: &str) -> Option<(clap::Command, Vec<&str>)> {
 }
 
 #[test]
-fn commands_are_taken() {
+fn shell_examples_parse() {
     let mut seen = 0;
     for page in pages() {
         for fragment in page
-            .fragments()
+            .code_blocks()
             .iter()
             .filter(|fragment| fragment.language == "sh")
         {
@@ -126,7 +126,7 @@ fn commands_are_taken() {
             assert!(checked.status.success(), "{}: {checked:?}", page.path.display());
             for line in fragment.text.lines() {
                 let line = line.split(['|', '#', '>']).next().unwrap_or_default();
-                let Some((program, arguments)) = call(line) else {
+                let Some((program, arguments)) = parse_invocation(line) else {
                     continue;
                 };
                 let taken = program.try_get_matches_from(["program"].into_iter().chain(arguments));
@@ -142,7 +142,7 @@ fn commands_are_taken() {
 
 /// Tables and prose abbreviate commands, so only their subcommands and flags are checked.
 #[test]
-fn commands_in_short_are_there() {
+fn inline_commands_use_existing_subcommands_and_flags() {
     let mut seen = 0;
     for page in pages() {
         for span in page.spans() {
@@ -176,11 +176,11 @@ fn commands_in_short_are_there() {
 }
 
 #[test]
-fn fragments_of_the_configuration_are_read() {
+fn configuration_examples_parse() {
     let mut seen = 0;
     for page in pages() {
         for fragment in page
-            .fragments()
+            .code_blocks()
             .iter()
             .filter(|fragment| fragment.language == "toml")
         {
@@ -202,9 +202,9 @@ fn fragments_of_the_configuration_are_read() {
 /// The checks are shallow: `holdfast` command lines in systemd units, and balanced braces in FreeRADIUS
 /// files.
 #[test]
-fn fragments_of_other_files_hold_together() {
+fn other_code_blocks_pass_basic_checks() {
     for page in pages() {
-        for Fragment { language, text } in page.fragments() {
+        for CodeBlock { language, text } in page.code_blocks() {
             let place = page.path.display();
             match language {
                 "ini" => {
@@ -271,7 +271,7 @@ fn the_manual_and_the_chart_name_this_version() {
 }
 
 #[test]
-fn links_lead_somewhere() {
+fn links_and_anchors_resolve() {
     let pages = pages();
     let mut seen = 0;
     for page in &pages {
@@ -322,7 +322,7 @@ fn path_exists(path: &str) -> bool {
 }
 
 #[test]
-fn what_is_named_of_the_code_is_there() {
+fn paths_and_counters_in_the_manual_exist() {
     let node: String = crate_sources(workspace(), "node")
         .iter()
         .filter_map(|path| fs::read_to_string(path).ok())

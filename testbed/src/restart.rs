@@ -15,10 +15,10 @@ use std::process::ExitCode;
 
 use holdfast_lab::node_program;
 
-pub use fixture::{Error, Setting};
-pub use scenario_result::Verdict;
+pub use fixture::{Error, RestartParams};
+pub use scenario_result::RestartResult;
 pub use storm::restart_storm;
-pub use timed_kills::{HardMoment, hard_moment};
+pub use timed_kills::{KillPoint, run_timed_kills};
 
 /// Which scenarios to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -89,13 +89,13 @@ impl Options {
         })
     }
 
-    fn setting(&self, scenario: Scenario, program: PathBuf, seed: u64) -> std::io::Result<Setting> {
+    fn setting(&self, scenario: Scenario, program: PathBuf, seed: u64) -> std::io::Result<RestartParams> {
         let (sessions, rounds) = if scenario == Scenario::Storm {
             (1000, 20)
         } else {
             (200, 10)
         };
-        Ok(Setting {
+        Ok(RestartParams {
             program,
             testbed: Some(std::env::current_exe()?),
             seed,
@@ -124,14 +124,14 @@ impl Scenario {
         }
     }
 
-    fn run(self, setting: &Setting) -> Result<Verdict, Error> {
+    fn run(self, setting: &RestartParams) -> Result<RestartResult, Error> {
         match self {
             Self::All | Self::Storm => restart_storm(setting),
-            Self::Unacknowledged => hard_moment(HardMoment::Unacknowledged, setting),
-            Self::Hello => hard_moment(HardMoment::Hello, setting),
-            Self::Burst => hard_moment(HardMoment::Burst, setting),
-            Self::Held => hard_moment(HardMoment::Held, setting),
-            Self::Opened => hard_moment(HardMoment::Opened, setting),
+            Self::Unacknowledged => run_timed_kills(KillPoint::Unacknowledged, setting),
+            Self::Hello => run_timed_kills(KillPoint::Hello, setting),
+            Self::Burst => run_timed_kills(KillPoint::Burst, setting),
+            Self::Held => run_timed_kills(KillPoint::Held, setting),
+            Self::Opened => run_timed_kills(KillPoint::Opened, setting),
         }
     }
 }

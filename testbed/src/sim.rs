@@ -1,8 +1,8 @@
-//! A deterministic simulation of nodes, LACs with subscribers, and the router between them, in virtual time and with faults that a seed
-//! chooses.
+//! A deterministic simulation of nodes, LACs with subscribers, and the router between them, in virtual time
+//! and with faults that a seed chooses.
 //!
-//! Each node runs the daemon's own engines ([`runtime`]) over a simulated network and disk. The properties in [`crate::invariants`] are
-//! checked after every step. A failure names its seed, and the seed reproduces it.
+//! Each node runs the daemon's own engines ([`runtime`]) over a simulated network and disk. The properties in
+//! [`crate::invariants`] are checked after every step. A failure names its seed, and the seed reproduces it.
 
 mod command;
 mod configuration;
@@ -22,11 +22,11 @@ mod setup;
 mod world;
 
 pub use command::Options;
-pub use configuration::is_of_radius;
-pub use facts::{Billing, CallNumber, Fact, Loss};
+pub use configuration::is_radius_user;
+pub use facts::{BillingEvent, CallNumber, Fact, LossReason};
 pub use holdfast_planted_bugs::Bug;
 pub use links::Side;
 pub use node::Machine;
-pub use run::{Failure, Run, run};
-pub use setup::{Setup, Weather};
-pub use world::{Cycle, Sickness, World};
+pub use run::{Failure, RunResult, run};
+pub use setup::{NetworkConditions, Setup};
+pub use world::{ThrottleCycle, TimingFault, World};

@@ -62,7 +62,8 @@ pub const KUBERNETES: &str = "kubernetes";
 /// The suites that run only with `--long`, or if `--only` names them.
 pub const ONLY_IN_LONG: [&str; 2] = [libraries::NAME, "bench"];
 
-/// All suites, in the order in which they start. Of those that wait, the longest come first, so that all end at about the same time.
+/// All suites, in the order in which they start. Of those that wait, the longest come first, so that all end
+/// at about the same time.
 pub const ALL: &[Suite] = &[
     Suite {
         name: "fmt",

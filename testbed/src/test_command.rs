@@ -55,7 +55,7 @@ pub struct Arguments {
     #[arg(long, value_name = "NUMBER", conflicts_with = "long")]
     jobs: Option<NonZero<usize>>,
     #[command(flatten)]
-    kubernetes: kubernetes::Place,
+    kubernetes: kubernetes::ClusterAccess,
     /// List the suites and exit
     #[arg(long)]
     list: bool,
@@ -121,7 +121,7 @@ fn prepare() -> Result<()> {
 }
 
 fn run_suites(arguments: &Arguments) -> Result<ExitCode> {
-    let (start, scratch) = (Instant::now(), cleanup::temporary_folder("holdfast-test-")?);
+    let (start, scratch) = (Instant::now(), cleanup::temporary_dir("holdfast-test-")?);
     let context = arguments.context(scratch.path(), arguments.progress()?);
     // Build the daemon first, because a suite may later hold cargo's lock for minutes.
     context.node()?;

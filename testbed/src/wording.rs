@@ -1,8 +1,8 @@
-//! Checks the wording of everything that users read: the manual, `--help`, messages, the starter configuration, the chart
-//! and the package.
+//! Checks the wording of everything that users read: the manual, `--help`, messages, the starter
+//! configuration, the chart and the package.
 //!
-//! The list has only words that are wrong wherever they appear. It cannot find an unclear sentence, and it does not read
-//! code comments.
+//! The list has only words that are wrong wherever they appear. It cannot find an unclear sentence, and it
+//! does not read code comments.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -4,7 +4,7 @@ use std::net::UdpSocket;
 use std::path::Path;
 use std::time::Duration;
 
-use holdfast_lab::load_generator::{Command, Moment, Plan, Simulator};
+use holdfast_lab::load_generator::{Command, Milestone, Plan, Simulator};
 
 #[test]
 fn a_simulator_process_dials_reports_and_quits() {
@@ -17,7 +17,7 @@ fn a_simulator_process_dials_reports_and_quits() {
     };
     let mut simulator = Simulator::spawn(Path::new(env!("CARGO_BIN_EXE_holdfast-testbed")), &plan).unwrap();
     simulator
-        .arm(Moment::ControlSent, 1, Duration::ZERO, None)
+        .arm(Milestone::ControlSent, 1, Duration::ZERO, None)
         .unwrap();
     simulator.dial(3, None).unwrap();
     let mut buffer = [0; 2048];
@@ -33,6 +33,6 @@ fn a_simulator_process_dials_reports_and_quits() {
         (3, 3, 0)
     );
     assert!(simulator.pid().is_some());
-    simulator.ask(&Command::Quit).unwrap();
+    simulator.request(&Command::Quit).unwrap();
     assert!(simulator.report().is_err(), "it is gone");
 }

@@ -16,7 +16,7 @@ fn tunnel(id: u16) -> TunnelId {
 }
 
 #[test]
-fn a_ninth_relay_of_a_tunnel_comes_back() {
+fn items_beyond_the_per_tunnel_limit_are_rejected() {
     let mut queue = HoldQueue::default();
     for item in 0..HELD_PER_TUNNEL_MAX {
         assert_eq!(queue.hold(T0, tunnel(7), Epoch::new(1), item), Ok(()));
@@ -66,7 +66,7 @@ fn a_group_is_released_in_order_and_others_stay() {
 }
 
 #[test]
-fn what_waits_for_a_later_epoch_stays() {
+fn items_for_a_later_epoch_stay_queued() {
     let mut queue = HoldQueue::default();
     queue
         .hold(T0, tunnel(0x0101), Epoch::new(5), "later")
@@ -87,7 +87,7 @@ fn what_waits_for_a_later_epoch_stays() {
 }
 
 #[test]
-fn a_relay_is_held_for_a_second() {
+fn items_expire_after_one_second() {
     let mut queue = HoldQueue::default();
     let second = Duration::from_millis(HELD_MS);
     let later = Duration::from_millis(10);
@@ -121,7 +121,7 @@ fn step() -> impl Strategy<Value = Step> {
 proptest! {
     /// Compares the queue with a plain list: no item is lost, duplicated or held too long.
     #[test]
-    fn every_item_leaves_once_as_in_a_plain_list(steps in proptest::collection::vec((step(), 0u64..400), 0..200)) {
+    fn queue_matches_a_plain_list_model(steps in proptest::collection::vec((step(), 0u64..400), 0..200)) {
         let mut queue = HoldQueue::default();
         let mut list: Vec<(Duration, TunnelId, u32, usize)> = Vec::new();
         let mut now = T0;

@@ -17,7 +17,7 @@ const PERIOD: Duration = Duration::from_secs(1);
 const PERIOD_SAMPLES: u32 = 10;
 /// How long a member's report stays valid. A stalling member is often briefly down, but its report must still
 /// apply.
-const REPORT_LIFE: Duration = Duration::from_secs(5);
+const REPORT_MAX_AGE: Duration = Duration::from_secs(5);
 
 /// The round-trip time to one member: the minimum over the last two periods, which filters out stalls. A
 /// delay in all samples, such as a slow disk sync in every round, is included, because it shortens the usable
@@ -46,7 +46,7 @@ impl RoundTrip {
 
 /// This node's state for adjusting the timers.
 #[derive(Debug, Default)]
-pub(super) struct Tuning {
+pub(super) struct TimerTuning {
     /// The value of `[cluster] failure_timeout`.
     configured: Duration,
     /// When this node applied the current timers.
@@ -76,7 +76,7 @@ impl Liveness {
         let heard = self
             .peers
             .iter()
-            .filter(|(_, peer)| now < peer.observed + REPORT_LIFE);
+            .filter(|(_, peer)| now < peer.observed + REPORT_MAX_AGE);
         heard
             .filter_map(|(node, peer)| Some((*node, peer.round_trip.get()?)))
             .collect()
@@ -87,7 +87,7 @@ impl Liveness {
         let heard = self
             .peers
             .values()
-            .filter(|peer| now < peer.observed + REPORT_LIFE);
+            .filter(|peer| now < peer.observed + REPORT_MAX_AGE);
         heard
             .map(|peer| peer.wanted_timeout)
             .fold(self.wanted_timeout(now), Duration::max)
@@ -102,7 +102,7 @@ impl Liveness {
         }
         let since = |time: Duration| now.saturating_sub(time);
         let is_under_way = |proposed| since(proposed) < Duration::from_millis(REASSIGN_PATIENCE_MS);
-        if !self.leads() || self.tuning.proposed.is_some_and(is_under_way) {
+        if !self.is_leader() || self.tuning.proposed.is_some_and(is_under_way) {
             return None;
         }
         let next = timers.step_towards(needed)?;
@@ -126,17 +126,17 @@ impl Liveness {
     /// The failure timeout that this node needs.
     pub(super) fn wanted_timeout(&self, now: Duration) -> Duration {
         let least = self.tuning.configured.max(Timers::TIMEOUT_MIN);
-        if self.health != Health::Stalling || self.members.is_alone(self.me) {
+        if self.health != Health::Stalling || self.members.is_sole_voter(self.me) {
             let heard = self
                 .peers
                 .values()
-                .filter(|peer| now < peer.observed + REPORT_LIFE);
+                .filter(|peer| now < peer.observed + REPORT_MAX_AGE);
             let round_trips = heard.filter_map(|peer| peer.round_trip.get());
             return round_trips.map(Timers::timeout_for).fold(least, Duration::max);
         }
         // A stalling node often wrongly considers the others down, so use their last reports instead of their
         // state.
-        let is_well = |peer: &Peer| peer.health == Health::Well && now < peer.observed + REPORT_LIFE;
+        let is_well = |peer: &Peer| peer.health == Health::Well && now < peer.observed + REPORT_MAX_AGE;
         match self
             .members
             .is_quorum(|node| self.peers.get(&node).is_some_and(is_well))

@@ -55,7 +55,7 @@ pub fn most_able(mut nodes: Vec<NodeId>, services: &BTreeMap<NodeId, Service>) -
 
 /// Progress of a leadership transfer away from this node.
 #[derive(Debug, Default)]
-pub(super) struct Aside {
+pub(super) struct LeaderStepDown {
     /// When this leader became sick or its disk filled up.
     since: Option<Duration>,
     /// Time of the last attempt to transfer the leadership.
@@ -117,8 +117,8 @@ impl Liveness {
     /// Picks a new leader from `voters` (sorted best first) if this leader is sick or has a full disk.
     /// Returns `None` until this node's groups have moved or [`ASIDE_PATIENCE_MS`] has passed.
     pub fn pass_lead_to(&mut self, now: Duration, groups: &[Ownership], voters: &[NodeId]) -> Option<NodeId> {
-        if !(self.full || self.health.is_sick()) || !self.leads() {
-            self.aside = Aside::default();
+        if !(self.full || self.health.is_sick()) || !self.is_leader() {
+            self.aside = LeaderStepDown::default();
             return None;
         }
         let since = *self.aside.since.get_or_insert(now);
@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_has_lost_a_way_gets_groups_only_where_nobody_has_both() {
+    fn only_the_most_capable_nodes_get_groups() {
         let nodes = || NodeId::each::<Vec<_>>([1, 2, 3]);
         let (nothing, part, whole) = (Extent::Nothing, Extent::Part, Extent::Whole);
         let cases: [([Extent; 3], &[u64]); 4] = [

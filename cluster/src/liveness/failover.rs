@@ -37,13 +37,13 @@ pub struct Judgement {
 }
 
 impl Judgement {
-    fn surely(&self, node: NodeId) -> Extent {
+    fn guaranteed_service(&self, node: NodeId) -> Extent {
         self.services
             .get(&node)
             .map_or(Extent::Whole, |service| service.surely)
     }
 
-    fn perhaps(&self, node: NodeId) -> Extent {
+    fn best_case_service(&self, node: NodeId) -> Extent {
         self.services
             .get(&node)
             .map_or(Extent::Whole, |service| service.perhaps)
@@ -52,7 +52,7 @@ impl Judgement {
 
 /// The inputs of a failover decision besides the [`Judgement`].
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Circumstances<'a> {
+pub(super) struct FailoverContext<'a> {
     /// The members that own no groups.
     pub(super) witnesses: &'a BTreeSet<NodeId>,
     /// A member that is not listed is healthy.
@@ -76,7 +76,7 @@ pub struct Reassign {
 
 /// The leader's pending failovers in its current term.
 #[derive(Debug, Default)]
-pub(super) struct Takeover {
+pub(super) struct FailoverPlanner {
     /// When this leader was first allowed to decide on failovers.
     since: Option<Duration>,
     attempts: BTreeMap<NodeId, Attempt>,
@@ -95,7 +95,7 @@ struct Attempt {
 }
 
 impl Attempt {
-    fn next(self) -> Duration {
+    fn retry_at(self) -> Duration {
         let wait = if self.answered {
             REASSIGN_RETRY_MS
         } else {
@@ -105,21 +105,21 @@ impl Attempt {
     }
 }
 
-impl Takeover {
+impl FailoverPlanner {
     /// Returns the reassignments to propose now, and marks them as pending.
-    pub(super) fn due(
+    pub(super) fn due_reassignments(
         &mut self,
         now: Duration,
         judgement: &Judgement,
         groups: &[Ownership],
-        circumstances: Circumstances<'_>,
+        circumstances: FailoverContext<'_>,
     ) -> Vec<Reassign> {
         let since = *self.since.get_or_insert(now);
         let starting = now < since + Duration::from_millis(START_GRACE_MS);
-        let (alive, complete) = heirs(judgement, circumstances.witnesses);
+        let (alive, complete) = failover_candidates(judgement, circumstances.witnesses);
         let alive = without_sick(alive, circumstances.health);
         let mut orphaned = owners_not_alive(judgement, groups);
-        orphaned.append(&mut self.left(now, judgement, groups, &alive, circumstances));
+        orphaned.append(&mut self.fence_degraded_owners(now, judgement, groups, &alive, circumstances));
         self.attempts.retain(|from, _| orphaned.contains_key(from));
         self.registered.retain(|from, _| orphaned.contains_key(from));
         if alive.is_empty() {
@@ -132,13 +132,13 @@ impl Takeover {
                 continue;
             }
             let heard = judgement.down.get(&from).or(judgement.alive.get(&from)).copied();
-            let Some(incarnation) = self.judged_incarnation(now, from, heard, in_table) else {
+            let Some(incarnation) = self.incarnation_to_replace(now, from, heard, in_table) else {
                 continue;
             };
             if self
                 .attempts
                 .get(&from)
-                .is_some_and(|attempt| now < attempt.next())
+                .is_some_and(|attempt| now < attempt.retry_at())
             {
                 continue;
             }
@@ -160,25 +160,25 @@ impl Takeover {
     }
 
     /// Returns whether a degraded owner is about to lose its groups. The leader grants it no lease.
-    pub(super) fn is_leaving(&self, node: NodeId) -> bool {
+    pub(super) fn is_losing_groups(&self, node: NodeId) -> bool {
         self.leaving.contains_key(&node)
     }
 
     /// Stops lease renewal for degraded owners that have a better replacement. Returns those whose lease has
     /// expired, each with its newest incarnation in the table.
-    fn left(
+    fn fence_degraded_owners(
         &mut self,
         now: Duration,
         judgement: &Judgement,
         groups: &[Ownership],
         heirs: &[NodeId],
-        Circumstances { health, timers, .. }: Circumstances<'_>,
+        FailoverContext { health, timers, .. }: FailoverContext<'_>,
     ) -> BTreeMap<NodeId, u64> {
-        let best = heirs.iter().map(|node| judgement.surely(*node)).max();
+        let best = heirs.iter().map(|node| judgement.guaranteed_service(*node)).max();
         let health = |node: &NodeId| health.get(node).copied().unwrap_or_default();
         let has_healthy_heir = heirs.iter().any(|node| health(node) == Health::Well);
         let leave = |owner: &NodeId| {
-            let own = Some(judgement.perhaps(*owner));
+            let own = Some(judgement.best_case_service(*owner));
             let is_relieved = own == best && health(owner) == Health::Stalling && has_healthy_heir;
             judgement.alive.contains_key(owner) && (own < best || is_relieved)
         };
@@ -200,7 +200,7 @@ impl Takeover {
 
     /// Returns the incarnation of the owner that is to lose its groups. Returns `None` if a new process has
     /// registered since the owner last answered: that process gets [`REBORN_GRACE_MS`] to answer.
-    fn judged_incarnation(
+    fn incarnation_to_replace(
         &mut self,
         now: Duration,
         from: NodeId,
@@ -221,7 +221,7 @@ impl Takeover {
 
 /// Returns the nodes that may get groups: those with the highest guaranteed service level. Also returns
 /// whether the list is final, meaning that no member is undecided or has yet to register.
-fn heirs(judgement: &Judgement, witnesses: &BTreeSet<NodeId>) -> (Vec<NodeId>, bool) {
+fn failover_candidates(judgement: &Judgement, witnesses: &BTreeSet<NodeId>) -> (Vec<NodeId>, bool) {
     let heirs = judgement
         .alive
         .iter()

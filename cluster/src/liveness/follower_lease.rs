@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// The lease state of this node as a follower. All times are on the local clock.
 #[derive(Debug)]
-pub(super) struct Support {
+pub(super) struct FollowerLease {
     /// When this node last acknowledged a probe from its current leader.
     of_leader: Option<Duration>,
     /// The latest time at which this node can have supported any other leader.
@@ -13,7 +13,7 @@ pub(super) struct Support {
     pub(super) lease_until: Duration,
 }
 
-impl Support {
+impl FollowerLease {
     /// Creates the initial state. It assumes that an earlier process of this node supported another leader
     /// until `now`.
     pub(super) fn new(now: Duration) -> Self {
@@ -25,7 +25,7 @@ impl Support {
     }
 
     /// Records that this node acknowledged a probe from the leader.
-    pub(super) fn give(&mut self, now: Duration) {
+    pub(super) fn record_ack_to_leader(&mut self, now: Duration) {
         self.of_leader = Some(now);
     }
 

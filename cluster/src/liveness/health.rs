@@ -17,21 +17,21 @@ use crate::limits::{RECOVERY_MS, THREAD_STALL_MS};
 use crate::ways::{Extent, Ways};
 
 /// A single long pause, such as the migration of a virtual machine, adds only this much to the score. A
-/// second one within [`RELAPSE`] is added in full.
+/// second one within [`REPEATED_STALL_WINDOW`] is added in full.
 const LONG_STALL: Duration = Duration::from_millis(500);
-const RELAPSE: Duration = Duration::from_secs(60);
+const REPEATED_STALL_WINDOW: Duration = Duration::from_secs(60);
 /// Checks are at most 50 ms apart, so any gap beyond this threshold means that the process did not run. This
 /// is the only sign of a CPU quota, which stops the process for most of every 100 ms.
-const CHECK_IS_LATE: Duration = Duration::from_millis(75);
+const LATE_CHECK_THRESHOLD: Duration = Duration::from_millis(75);
 /// The stall score decreases by the elapsed time divided by this value.
-const DECAY: u32 = 10;
+const SCORE_DECAY_DIVISOR: u32 = 10;
 /// The stall score at which a node becomes unsteady.
-const UNSTEADY: Duration = Duration::from_millis(600);
-const STALLING: Duration = Duration::from_millis(1_500);
+const UNSTEADY_SCORE: Duration = Duration::from_millis(600);
+const STALLING_SCORE: Duration = Duration::from_millis(1_500);
 const SCORE_MAX: Duration = Duration::from_millis(2_000);
 
 // When nodes recover from a common fault, the last one must stop stalling before the first one is healthy.
-const _: () = assert!(SCORE_MAX.as_millis() * (DECAY as u128) < RECOVERY_MS as u128);
+const _: () = assert!(SCORE_MAX.as_millis() * (SCORE_DECAY_DIVISOR as u128) < RECOVERY_MS as u128);
 
 /// The state of a node's threads, from best to worst.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -111,7 +111,7 @@ impl Monitor {
         }
         if new > LONG_STALL {
             let last = self.stalled_long.replace(pause.end);
-            if last.is_none_or(|last| last + RELAPSE < pause.start) {
+            if last.is_none_or(|last| last + REPEATED_STALL_WINDOW < pause.start) {
                 new = LONG_STALL;
             }
         }
@@ -124,18 +124,23 @@ impl Monitor {
     /// has reported no progress for longer than its limit.
     pub fn check(&mut self, now: Duration, is_hung: bool) -> Health {
         let elapsed = now.saturating_sub(self.checked).min(LONG_STALL);
-        self.score = self.score.saturating_sub(elapsed / DECAY);
+        self.score = self.score.saturating_sub(elapsed / SCORE_DECAY_DIVISOR);
         if elapsed < Duration::from_millis(THREAD_STALL_MS) {
-            self.score = (self.score + elapsed.saturating_sub(CHECK_IS_LATE)).min(SCORE_MAX);
+            self.score = (self.score + elapsed.saturating_sub(LATE_CHECK_THRESHOLD)).min(SCORE_MAX);
         }
         self.checked = now;
         // Hysteresis: a node near the limit must not change its routes with every stall.
-        self.is_stalling = self.score >= if self.is_stalling { UNSTEADY } else { STALLING };
+        self.is_stalling = self.score
+            >= if self.is_stalling {
+                UNSTEADY_SCORE
+            } else {
+                STALLING_SCORE
+            };
         let is_recovering = (self.sick).is_some_and(|sick| now < sick + Duration::from_millis(RECOVERY_MS));
         let health = match () {
             () if is_hung => Health::Hung,
             () if self.is_stalling => Health::Stalling,
-            () if self.score >= UNSTEADY || is_recovering => Health::Unsteady,
+            () if self.score >= UNSTEADY_SCORE || is_recovering => Health::Unsteady,
             () => Health::Well,
         };
         if health.is_sick() {
@@ -168,7 +173,7 @@ impl Report {
             .filter(|standing| standing.leader != 0 && standing.incarnation != 0)?;
         Some(Self {
             health: standing.health().into(),
-            extent: Ways::heard(&standing).surely(),
+            extent: Ways::from_status(&standing).surely(),
         })
     }
 }
@@ -183,7 +188,7 @@ mod tests {
 
     /// A simulated process with three threads that is alternately stopped and resumed.
     #[derive(Default)]
-    struct Process {
+    struct ThrottledProcess {
         monitor: Monitor,
         now: u64,
         health: Health,
@@ -191,7 +196,7 @@ mod tests {
         changes: Vec<(u64, Health)>,
     }
 
-    impl Process {
+    impl ThrottledProcess {
         fn run(&mut self, time: u64, is_hung: bool) {
             for _ in 0..time / 10 {
                 self.now += 10;
@@ -220,7 +225,7 @@ mod tests {
 
     #[test]
     fn a_throttled_node_is_stalling_within_seconds_and_recovers_slowly() {
-        let mut process = Process::default();
+        let mut process = ThrottledProcess::default();
         process.throttle(250, 30, 200);
         process.run(60_000, false);
         let expected = [
@@ -233,23 +238,23 @@ mod tests {
     }
 
     #[test]
-    fn short_rare_or_single_stalls_do_not_count() {
+    fn short_rare_or_single_stalls_are_tolerated() {
         for (stopped, running, times) in [
             (60, 10, 1_000),
             (130, 1_000, 1_000),
             (250, 3_000, 100),
             (30_000, 1_000, 1),
         ] {
-            let mut process = Process::default();
+            let mut process = ThrottledProcess::default();
             process.throttle(stopped, running, times);
             assert_eq!(process.changes, [], "{stopped} ms of every {running} ms");
         }
     }
 
     #[test]
-    fn a_node_with_other_patterns_of_pauses_becomes_stalling_and_does_not_flap() {
+    fn periodic_pauses_cause_stalling_state_without_flapping() {
         for (stopped, running) in [(90, 10), (400, 2_600), (2_000, 5_000), (5_000, 5_000)] {
-            let mut process = Process::default();
+            let mut process = ThrottledProcess::default();
             process.throttle(stopped, running, 200);
             let stalling = process
                 .states()
@@ -261,7 +266,7 @@ mod tests {
 
     #[test]
     fn a_hung_node_is_unsteady_afterwards() {
-        let mut process = Process::default();
+        let mut process = ThrottledProcess::default();
         process.run(15_000, true);
         process.monitor.handle_pause(ms(0)..ms(15_000));
         process.run(60_000, false);

@@ -77,18 +77,18 @@ impl Isolation {
 
     /// Records that the leader granted a lease for the probe sent at `sent`, and reported the index
     /// `applied`.
-    pub(super) fn hear(&mut self, sent: Duration, applied: u64) {
+    pub(super) fn record_leader_ack(&mut self, sent: Duration, applied: u64) {
         self.due.get_or_insert((sent, applied));
     }
 
     /// Records this node's applied index, which may bring it in sync.
-    pub(super) fn advance(&mut self, applied: u64) {
+    pub(super) fn record_applied(&mut self, applied: u64) {
         if let Some((sent, _)) = self.due.take_if(|(_, index)| *index <= applied) {
-            self.follow(sent);
+            self.mark_in_sync(sent);
         }
     }
 
-    pub(super) fn follow(&mut self, at: Duration) {
+    pub(super) fn mark_in_sync(&mut self, at: Duration) {
         self.followed = self.followed.max(Some(at));
     }
 
@@ -98,16 +98,16 @@ impl Isolation {
     }
 
     /// Raises the horizon to `horizon`, if that is higher.
-    pub(super) fn learn(&mut self, horizon: u64) {
+    pub(super) fn raise_horizon(&mut self, horizon: u64) {
         self.horizon = self.horizon.max(horizon);
     }
 
-    pub(super) fn depart(&mut self, now: Duration, node: NodeId, applied: u64) {
+    pub(super) fn record_removed_member(&mut self, now: Duration, node: NodeId, applied: u64) {
         self.departed.insert(node, (applied, now));
     }
 
     /// Drops the entries of removed members that have rejoined, because they report their own index again.
-    pub(super) fn return_of(&mut self, members: &BTreeSet<NodeId>) {
+    pub(super) fn forget_rejoined_members(&mut self, members: &BTreeSet<NodeId>) {
         self.departed.retain(|node, _| !members.contains(node));
     }
 
@@ -126,7 +126,7 @@ impl Liveness {
     /// Returns until when this node may forward subscriber traffic. Zero means not yet, and `None` means no
     /// limit, in a cluster of one.
     pub fn forward_until(&self) -> Option<Duration> {
-        if self.members.is_alone(self.me) {
+        if self.members.is_sole_voter(self.me) {
             return None;
         }
         let until = |followed| followed + self.isolation.limit;
@@ -136,34 +136,37 @@ impl Liveness {
     /// Returns the last log index applied by every node that still forwards. Addresses released up to this
     /// index can be reassigned. In a cluster of one, this is `u64::MAX`.
     pub fn horizon(&self) -> u64 {
-        match self.members.is_alone(self.me) && self.isolation.departed.is_empty() {
+        match self.members.is_sole_voter(self.me) && self.isolation.departed.is_empty() {
             true => u64::MAX,
             false => self.isolation.horizon(),
         }
     }
 
     /// Marks this node as in sync if it is the leader and a quorum acknowledges its probes.
-    pub(super) fn follow_self(&mut self, now: Duration) {
-        let lease = self.own_lease();
-        if self.leads() && now < lease {
+    pub(super) fn mark_leader_in_sync(&mut self, now: Duration) {
+        let lease = self.leader_lease_expiry();
+        if self.is_leader() && now < lease {
             self.isolation
-                .follow(lease.saturating_sub(self.timers.lease()).min(now));
+                .mark_in_sync(lease.saturating_sub(self.timers.lease()).min(now));
         }
     }
 
     /// Recomputes the horizon from the applied indexes of all nodes that may still forward.
-    pub(super) fn look_at_horizon(&mut self, now: Duration) {
+    pub(super) fn update_horizon(&mut self, now: Duration) {
         let wait = wait(self.isolation.limit);
         self.isolation
             .departed
             .retain(|_, (_, since)| now < *since + wait);
-        let leads = self.leads() && now < self.own_lease();
+        let leads = self.is_leader() && now < self.leader_lease_expiry();
         let since = self.isolation.view_since;
         let counts = |vouched: Duration| !leads || now < vouched.max(since) + wait;
-        let peers = self.peers.values().filter(|peer| counts(peer.vouched()));
+        let peers = self
+            .peers
+            .values()
+            .filter(|peer| counts(peer.last_lease_granted()));
         let departed = self.isolation.departed.values().map(|(applied, _)| *applied);
         let applied = peers.map(|peer| peer.applied()).chain(departed);
         let horizon = applied.fold(self.view.applied, u64::min);
-        self.isolation.learn(horizon);
+        self.isolation.raise_horizon(horizon);
     }
 }

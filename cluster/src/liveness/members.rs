@@ -32,40 +32,40 @@ impl Members {
     }
 
     /// Returns whether `node` is the only voter.
-    pub(super) fn is_alone(&self, node: NodeId) -> bool {
+    pub(super) fn is_sole_voter(&self, node: NodeId) -> bool {
         self.outgoing.is_empty() && self.voters.len() == 1 && self.voters.contains(&node)
     }
 
     /// Whether the nodes that satisfy `has` are a quorum.
     pub(super) fn is_quorum(&self, has: impl Fn(NodeId) -> bool) -> bool {
         let majority = |set: &BTreeSet<NodeId>| set.iter().filter(|node| has(**node)).count() > set.len() / 2;
-        !self.voters.is_empty() && self.quorums().all(majority)
+        !self.voters.is_empty() && self.voter_sets().all(majority)
     }
 
     /// Returns the latest `t` such that a quorum of members has `time(member) >= t`.
-    pub(super) fn reached(&self, time: impl Fn(NodeId) -> Option<Duration>) -> Option<Duration> {
+    pub(super) fn quorum_lower_bound(&self, time: impl Fn(NodeId) -> Option<Duration>) -> Option<Duration> {
         let of_set = |set: &BTreeSet<NodeId>| {
             let mut times: Vec<Duration> = set.iter().filter_map(|node| time(*node)).collect();
             times.sort_unstable_by(|a, b| b.cmp(a));
             times.get(set.len() / 2).copied()
         };
-        let times: Option<Vec<Duration>> = self.quorums().map(of_set).collect();
+        let times: Option<Vec<Duration>> = self.voter_sets().map(of_set).collect();
         times?.into_iter().min()
     }
 
     /// Returns the earliest `t` such that a quorum of members has `time(member) <= t`.
-    pub(super) fn behind(&self, time: impl Fn(NodeId) -> Option<Duration>) -> Option<Duration> {
+    pub(super) fn quorum_upper_bound(&self, time: impl Fn(NodeId) -> Option<Duration>) -> Option<Duration> {
         let of_set = |set: &BTreeSet<NodeId>| {
             let mut times: Vec<Duration> = set.iter().filter_map(|node| time(*node)).collect();
             times.sort_unstable();
             times.get(set.len() / 2).copied()
         };
-        let times: Option<Vec<Duration>> = self.quorums().map(of_set).collect();
+        let times: Option<Vec<Duration>> = self.voter_sets().map(of_set).collect();
         times?.into_iter().max()
     }
 
     /// Returns the voter sets. A quorum needs a majority of each.
-    fn quorums(&self) -> impl Iterator<Item = &BTreeSet<NodeId>> {
+    fn voter_sets(&self) -> impl Iterator<Item = &BTreeSet<NodeId>> {
         let outgoing = Some(&self.outgoing).filter(|set| !set.is_empty());
         std::iter::once(&self.voters).chain(outgoing)
     }
@@ -75,7 +75,7 @@ impl Members {
 mod tests {
     use super::*;
 
-    fn at(times: &[(u64, u64)]) -> impl Fn(NodeId) -> Option<Duration> {
+    fn time_lookup(times: &[(u64, u64)]) -> impl Fn(NodeId) -> Option<Duration> {
         let times = times.to_vec();
         move |node| {
             let found = times.iter().find(|(id, _)| *id == node.get());
@@ -100,21 +100,21 @@ mod tests {
         };
         assert!(!joint.is_quorum(|node| node >= NodeId::new(3)));
         assert!(joint.is_quorum(|node| node >= NodeId::new(2)));
-        let times = at(&[(2, 10), (3, 20), (4, 30)]);
-        assert_eq!(joint.reached(&times), Some(Duration::from_millis(10)));
-        assert_eq!(joint.behind(&times), Some(Duration::from_millis(30)));
+        let times = time_lookup(&[(2, 10), (3, 20), (4, 30)]);
+        assert_eq!(joint.quorum_lower_bound(&times), Some(Duration::from_millis(10)));
+        assert_eq!(joint.quorum_upper_bound(&times), Some(Duration::from_millis(30)));
         assert_eq!(joint.all(), NodeId::each([1, 2, 3, 4, 5, 9]));
     }
 
     #[test]
-    fn times_of_a_quorum() {
+    fn quorum_time_bounds_need_a_majority() {
         let three = Members::voting(NodeId::each::<Vec<_>>(1..=3));
-        let times = at(&[(1, 10), (2, 20), (3, 30)]);
-        assert_eq!(three.reached(&times), Some(Duration::from_millis(20)));
-        assert_eq!(three.behind(&times), Some(Duration::from_millis(20)));
-        assert_eq!(three.reached(at(&[(1, 10)])), None);
+        let times = time_lookup(&[(1, 10), (2, 20), (3, 30)]);
+        assert_eq!(three.quorum_lower_bound(&times), Some(Duration::from_millis(20)));
+        assert_eq!(three.quorum_upper_bound(&times), Some(Duration::from_millis(20)));
+        assert_eq!(three.quorum_lower_bound(time_lookup(&[(1, 10)])), None);
         assert_eq!(
-            three.behind(at(&[(1, 10), (3, 30)])),
+            three.quorum_upper_bound(time_lookup(&[(1, 10), (3, 30)])),
             Some(Duration::from_millis(30))
         );
     }

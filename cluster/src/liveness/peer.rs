@@ -55,15 +55,15 @@ impl State {
 
 /// Detects duplicate and outdated messages by the sender's boot ID and sequence number.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Newest {
+pub(super) struct DuplicateFilter {
     boot: u64,
     sequence: u64,
 }
 
-impl Newest {
+impl DuplicateFilter {
     /// Records a message and returns whether it is newer than all earlier ones. A different `boot` resets the
     /// sequence.
-    pub(super) fn is_news(&mut self, boot: u64, sequence: u64) -> bool {
+    pub(super) fn accept_if_newer(&mut self, boot: u64, sequence: u64) -> bool {
         let is_news = boot != self.boot || sequence > self.sequence;
         if is_news {
             *self = Self { boot, sequence };
@@ -84,8 +84,8 @@ pub(super) struct Peer {
     progressed: Duration,
     applied: u64,
     /// Duplicate detection for the member's probes. `acks` does the same for its acknowledgements.
-    pub(super) probes: Newest,
-    pub(super) acks: Newest,
+    pub(super) probes: DuplicateFilter,
+    pub(super) acks: DuplicateFilter,
     pub(super) incarnation: u64,
     /// The member's reported reachability.
     pub(super) ways: Ways,
@@ -121,8 +121,8 @@ impl Peer {
             heard: now,
             progressed: now,
             applied: 0,
-            probes: Newest::default(),
-            acks: Newest::default(),
+            probes: DuplicateFilter::default(),
+            acks: DuplicateFilter::default(),
             incarnation: 0,
             ways: Ways::default(),
             full: false,
@@ -146,14 +146,14 @@ impl Peer {
     }
 
     /// Records the status from a probe or an acknowledgement of the member.
-    pub(super) fn observe(&mut self, now: Duration, standing: &Standing, our_applied: u64) {
+    pub(super) fn record_status(&mut self, now: Duration, standing: &Standing, our_applied: u64) {
         // Any change is progress, because a restarted process begins at a lower index.
         if standing.applied != self.applied || standing.applied >= our_applied {
             self.progressed = now;
         }
         self.applied = standing.applied;
         self.incarnation = self.incarnation.max(standing.incarnation);
-        self.ways = Ways::heard(standing);
+        self.ways = Ways::from_status(standing);
         self.full = standing.full;
         self.health = standing.health().into();
         self.wanted_timeout = ms(standing.wanted_timeout_ms.into());
@@ -161,7 +161,7 @@ impl Peer {
     }
 
     /// Records that the member acknowledged a probe. Returns whether the member has just become alive.
-    pub(super) fn answer(&mut self, now: Duration, sequence: u64, our_applied: u64) -> bool {
+    pub(super) fn record_ack(&mut self, now: Duration, sequence: u64, our_applied: u64) -> bool {
         if sequence < self.floor {
             return false;
         }
@@ -170,27 +170,27 @@ impl Peer {
         if self.state != State::Alive && self.applied < target {
             return false;
         }
-        self.turn(Event::Answered)
+        self.transition(Event::Answered)
     }
 
     /// Checks the member's deadline. Returns whether the member has just gone down.
-    pub(super) fn check(&mut self, now: Duration, timers: Timers) -> bool {
+    pub(super) fn check_timeout(&mut self, now: Duration, timers: Timers) -> bool {
         if self.state == State::Down && now >= self.heard + timers.timeout() {
             self.catch_up = None;
         }
-        now >= self.deadline(timers) && self.turn(Event::Overdue)
+        now >= self.deadline(timers) && self.transition(Event::Overdue)
     }
 
     /// Records that the member's process has exited. `floor` is the sequence number of the next probe.
     /// Returns whether the member has just gone down.
-    pub(super) fn close(&mut self, floor: u64) -> bool {
+    pub(super) fn record_process_exit(&mut self, floor: u64) -> bool {
         self.floor = floor;
-        self.turn(Event::Closed)
+        self.transition(Event::Closed)
     }
 
     /// Extends the deadlines after a local stall, during which this node may have missed the member's
     /// messages.
-    pub(super) fn extend(&mut self, lateness: Duration) {
+    pub(super) fn extend_deadlines(&mut self, lateness: Duration) {
         self.known += lateness;
         self.heard += lateness;
         self.progressed += lateness;
@@ -198,9 +198,11 @@ impl Peer {
 
     /// Grants a lease, unless the member is about to time out or may not have applied a reassignment of its
     /// groups. `applied` is the index in the member's probe.
-    pub(super) fn grant(&mut self, now: Duration, applied: u64, timers: Timers) -> bool {
+    pub(super) fn try_grant_lease(&mut self, now: Duration, applied: u64, timers: Timers) -> bool {
         let knows = self.replacing == 0 && applied >= self.must_apply;
-        let may = self.state == State::Alive && knows && now + timers.doubt() < self.patience(timers);
+        let may = self.state == State::Alive
+            && knows
+            && now + timers.lease_renewal_cutoff() < self.timeout_at(timers);
         if may {
             self.granted = Some(now);
         }
@@ -208,19 +210,19 @@ impl Peer {
     }
 
     /// Returns when this node last granted the member a lease, or else when it started to track the member.
-    pub(super) fn vouched(&self) -> Duration {
+    pub(super) fn last_lease_granted(&self) -> Duration {
         self.granted.unwrap_or_default().max(self.known)
     }
 
     /// Returns when the last granted lease has certainly expired, allowing for clock drift.
-    pub(super) fn lease_over(&self, timers: Timers) -> Duration {
+    pub(super) fn lease_expiry(&self, timers: Timers) -> Duration {
         self.granted
             .map_or(Duration::ZERO, |granted| granted + timers.lease_wait())
     }
 
     /// Records that the member, as this node's follower, acknowledged the probe sent at `sent`, and has
     /// supported no other leader since `others`.
-    pub(super) fn support(&mut self, sent: Duration, others: Duration) {
+    pub(super) fn record_support(&mut self, sent: Duration, others: Duration) {
         self.supported = self.supported.max(Some(sent));
         // Each acknowledgement gives an upper bound for the same moment, so the lowest is the most accurate.
         self.other_support = Some(self.other_support.map_or(others, |known| known.min(others)));
@@ -228,7 +230,7 @@ impl Peer {
 
     /// Records that a proposal to reassign the member's groups was decided or lost. Its log entry, if any, is
     /// at or below `index`.
-    pub(super) fn settle(&mut self, index: u64) {
+    pub(super) fn finish_reassignment(&mut self, index: u64) {
         self.replacing = self.replacing.saturating_sub(1);
         self.must_apply = self.must_apply.max(index);
     }
@@ -242,7 +244,7 @@ impl Peer {
     }
 
     /// Applies an event. Returns whether the state changed.
-    fn turn(&mut self, event: Event) -> bool {
+    fn transition(&mut self, event: Event) -> bool {
         let before = self.state;
         self.state = before.next(event);
         if self.state == State::Down && before != State::Down {
@@ -253,18 +255,18 @@ impl Peer {
 
     fn deadline(&self, timers: Timers) -> Duration {
         match self.state {
-            State::Unheard => self.patience(timers),
-            State::Alive => self.patience(timers).max(self.lease_over(timers)),
+            State::Unheard => self.timeout_at(timers),
+            State::Alive => self.timeout_at(timers).max(self.lease_expiry(timers)),
             State::Down => Duration::MAX,
         }
     }
 
     /// Returns when the member times out, ignoring any lease that it holds.
-    fn patience(&self, timers: Timers) -> Duration {
+    fn timeout_at(&self, timers: Timers) -> Duration {
         match self.state {
             State::Unheard => self.known + ms(START_GRACE_MS),
             State::Alive | State::Down => {
-                (self.heard + timers.timeout()).min(self.progressed + timers.stall())
+                (self.heard + timers.timeout()).min(self.progressed + timers.apply_timeout())
             }
         }
     }
@@ -281,7 +283,7 @@ mod tests {
     const T0: Duration = Duration::from_secs(50);
 
     #[test]
-    fn every_cell_of_the_states() {
+    fn state_transitions_match_the_table() {
         use Event::{Answered, Closed, Overdue};
         use State::{Alive, Down, Unheard};
         let cells = [
@@ -300,7 +302,7 @@ mod tests {
         }
     }
 
-    fn standing(applied: u64) -> Standing {
+    fn status_with_applied(applied: u64) -> Standing {
         Standing {
             applied,
             ..Standing::default()
@@ -308,96 +310,112 @@ mod tests {
     }
 
     /// Returns a member that has been alive since `T0` and, like this node, is at index 10.
-    fn alive() -> Peer {
+    fn live_peer() -> Peer {
         let mut peer = Peer::new(T0);
-        peer.observe(T0, &standing(10), 10);
-        assert!(peer.answer(T0, 1, 10));
+        peer.record_status(T0, &status_with_applied(10), 10);
+        assert!(peer.record_ack(T0, 1, 10));
         peer
     }
 
     #[test]
-    fn of_two_copies_the_first_counts_and_nothing_older() {
-        let mut newest = Newest::default();
+    fn duplicate_and_older_messages_are_ignored() {
+        let mut newest = DuplicateFilter::default();
         let news = [(7, 1), (7, 1), (7, 3), (7, 2), (8, 1), (8, 1)];
-        let news = news.map(|(boot, sequence)| newest.is_news(boot, sequence));
+        let news = news.map(|(boot, sequence)| newest.accept_if_newer(boot, sequence));
         assert_eq!(news, [true, false, true, false, true, false]);
     }
 
     #[test]
-    fn the_silent_is_down_after_300_ms() {
-        let mut peer = alive();
-        assert!(!peer.check(T0 + ms(299), Timers::default()));
-        assert!(peer.check(T0 + ms(300), Timers::default()));
-        assert!(!peer.check(T0 + ms(400), Timers::default()), "said once");
+    fn unresponsive_member_is_down_after_300_ms() {
+        let mut peer = live_peer();
+        assert!(!peer.check_timeout(T0 + ms(299), Timers::default()));
+        assert!(peer.check_timeout(T0 + ms(300), Timers::default()));
+        assert!(!peer.check_timeout(T0 + ms(400), Timers::default()), "said once");
     }
 
     #[test]
-    fn who_applies_nothing_is_down_after_500_ms_however_well_it_is_heard() {
-        let mut peer = alive();
+    fn responsive_member_that_applies_nothing_is_down_after_500_ms() {
+        let mut peer = live_peer();
         for after in (20..500).step_by(20) {
-            peer.observe(T0 + ms(after), &standing(10), 11);
-            assert!(!peer.answer(T0 + ms(after), 1, 11) && !peer.check(T0 + ms(after), Timers::default()));
+            peer.record_status(T0 + ms(after), &status_with_applied(10), 11);
+            assert!(
+                !peer.record_ack(T0 + ms(after), 1, 11)
+                    && !peer.check_timeout(T0 + ms(after), Timers::default())
+            );
         }
-        assert!(peer.check(T0 + ms(500), Timers::default()));
-        assert!(!peer.answer(T0 + ms(500), 1, 11), "it still lacks what we have");
-        peer.observe(T0 + ms(501), &standing(11), 12);
+        assert!(peer.check_timeout(T0 + ms(500), Timers::default()));
         assert!(
-            peer.answer(T0 + ms(501), 1, 12),
+            !peer.record_ack(T0 + ms(500), 1, 11),
+            "it still lacks what we have"
+        );
+        peer.record_status(T0 + ms(501), &status_with_applied(11), 12);
+        assert!(
+            peer.record_ack(T0 + ms(501), 1, 12),
             "what we had when it was first heard again"
         );
     }
 
     #[test]
     fn an_idle_cluster_is_alive() {
-        let mut peer = alive();
+        let mut peer = live_peer();
         for after in (20..5_000).step_by(20) {
-            peer.observe(T0 + ms(after), &standing(10), 10);
-            assert!(!peer.answer(T0 + ms(after), 1, 10) && !peer.check(T0 + ms(after), Timers::default()));
+            peer.record_status(T0 + ms(after), &status_with_applied(10), 10);
+            assert!(
+                !peer.record_ack(T0 + ms(after), 1, 10)
+                    && !peer.check_timeout(T0 + ms(after), Timers::default())
+            );
         }
     }
 
     #[test]
-    fn whom_we_vouched_for_is_down_only_when_that_is_over() {
-        let mut peer = alive();
-        assert!(peer.grant(T0 + ms(199), 0, Timers::default()));
+    fn member_is_not_down_until_its_lease_has_expired() {
+        let mut peer = live_peer();
+        assert!(peer.try_grant_lease(T0 + ms(199), 0, Timers::default()));
         assert!(
-            !peer.grant(T0 + ms(200), 0, Timers::default()),
+            !peer.try_grant_lease(T0 + ms(200), 0, Timers::default()),
             "it may be down in 100 ms"
         );
-        assert!(!peer.check(T0 + ms(418), Timers::default()));
-        assert!(peer.check(T0 + ms(419), Timers::default()));
-        assert!(!peer.grant(T0 + ms(419), 0, Timers::default()));
+        assert!(!peer.check_timeout(T0 + ms(418), Timers::default()));
+        assert!(peer.check_timeout(T0 + ms(419), Timers::default()));
+        assert!(!peer.try_grant_lease(T0 + ms(419), 0, Timers::default()));
     }
 
     #[test]
-    fn who_may_not_know_of_its_loss_is_not_vouched_for() {
-        let mut peer = alive();
+    fn no_lease_until_member_has_applied_its_reassignment() {
+        let mut peer = live_peer();
         peer.change_view(10);
         assert!(
-            !peer.grant(T0, 9, Timers::default()) && peer.grant(T0, 10, Timers::default()),
+            !peer.try_grant_lease(T0, 9, Timers::default())
+                && peer.try_grant_lease(T0, 10, Timers::default()),
             "what earlier leaders proposed"
         );
         peer.replacing = 2;
-        assert!(!peer.grant(T0, 99, Timers::default()));
-        peer.settle(12);
-        assert!(!peer.grant(T0, 99, Timers::default()), "another is under way");
-        peer.settle(14);
-        assert!(!peer.grant(T0, 13, Timers::default()) && peer.grant(T0, 14, Timers::default()));
+        assert!(!peer.try_grant_lease(T0, 99, Timers::default()));
+        peer.finish_reassignment(12);
+        assert!(
+            !peer.try_grant_lease(T0, 99, Timers::default()),
+            "another is under way"
+        );
+        peer.finish_reassignment(14);
+        assert!(
+            !peer.try_grant_lease(T0, 13, Timers::default())
+                && peer.try_grant_lease(T0, 14, Timers::default())
+        );
     }
 
     #[test]
-    fn a_closed_one_is_back_by_a_probe_sent_later_only() {
-        let mut peer = alive();
-        assert!(peer.close(5));
-        assert!(!peer.answer(T0 + ms(1), 4, 10));
-        assert!(peer.answer(T0 + ms(2), 5, 10));
+    fn only_probes_sent_after_a_disconnect_revive_a_member() {
+        let mut peer = live_peer();
+        assert!(peer.record_process_exit(5));
+        assert!(!peer.record_ack(T0 + ms(1), 4, 10));
+        assert!(peer.record_ack(T0 + ms(2), 5, 10));
     }
 
     #[test]
-    fn a_late_judge_waits_longer() {
-        let mut peer = alive();
-        peer.extend(ms(30_000));
-        assert!(!peer.check(T0 + ms(30_299), Timers::default()));
-        assert!(peer.check(T0 + ms(30_300), Timers::default()));
+    fn local_stall_extends_the_timeout() {
+        let mut peer = live_peer();
+        peer.extend_deadlines(ms(30_000));
+        assert!(!peer.check_timeout(T0 + ms(30_299), Timers::default()));
+        assert!(peer.check_timeout(T0 + ms(30_300), Timers::default()));
     }
 }

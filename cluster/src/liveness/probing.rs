@@ -17,11 +17,13 @@ impl Liveness {
     /// Extends all members' deadlines by the time that this node's own timer is overdue, so that a local
     /// stall does not make others appear down. Runs first on every input, because after a stall a message may
     /// be handled before the timer.
-    pub(super) fn wake(&mut self, now: Duration) {
+    pub(super) fn compensate_for_local_stall(&mut self, now: Duration) {
         let Some(lateness) = now.checked_sub(self.next_round) else {
             return;
         };
-        self.peers.values_mut().for_each(|peer| peer.extend(lateness));
+        self.peers
+            .values_mut()
+            .for_each(|peer| peer.extend_deadlines(lateness));
         // A node that is already cut off must become the last resort on time, however slow it is. Otherwise it
         // would begin ride-through as a preferred route, and discard calls that the majority can take.
         if self.has_leader_and_quorum() {
@@ -35,7 +37,7 @@ impl Liveness {
     }
 
     /// Starts a probe round: sends the same probe to every other member.
-    pub(super) fn probe(&mut self, now: Duration) {
+    pub(super) fn send_probes(&mut self, now: Duration) {
         let sequence = self.next_sequence;
         self.next_sequence += 1;
         self.next_round = now + Duration::from_millis(PROBE_INTERVAL_MS);
@@ -44,7 +46,7 @@ impl Liveness {
         let probe = Body::Probe(Probe {
             sequence,
             boot: self.boot,
-            standing: Some(self.standing(now)),
+            standing: Some(self.own_status(now)),
         });
         for node in self.peers.keys() {
             self.outputs.push_back(send(*node, probe));
@@ -58,30 +60,33 @@ impl Liveness {
         probe: &Probe,
     ) -> Result<(), ProbeError> {
         let standing = probe.standing.as_ref().ok_or(ProbeError::UnknownKind)?;
-        let left = if self.leads() {
-            self.own_lease().saturating_sub(now).min(self.timers.lease())
+        let left = if self.is_leader() {
+            self.leader_lease_expiry()
+                .saturating_sub(now)
+                .min(self.timers.lease())
         } else {
             Duration::ZERO
         };
-        self.isolation.learn(standing.horizon);
+        self.isolation.raise_horizon(standing.horizon);
         let peer = self.peers.get_mut(&from).ok_or(ProbeError::Stranger(from))?;
-        if !peer.probes.is_news(probe.boot, probe.sequence) {
+        if !peer.probes.accept_if_newer(probe.boot, probe.sequence) {
             return Ok(());
         }
-        peer.observe(now, standing, self.view.applied);
-        let leaves = self.takeover.is_leaving(from);
-        let lease = if !left.is_zero() && !leaves && peer.grant(now, standing.applied, self.timers) {
+        peer.record_status(now, standing, self.view.applied);
+        let leaves = self.takeover.is_losing_groups(from);
+        let lease = if !left.is_zero() && !leaves && peer.try_grant_lease(now, standing.applied, self.timers)
+        {
             left
         } else {
             Duration::ZERO
         };
         if self.view.leader == from {
-            self.support.give(now);
+            self.support.record_ack_to_leader(now);
         }
         let ack = Body::Ack(ProbeAck {
             sequence: probe.sequence,
             boot: probe.boot,
-            standing: Some(self.standing(now)),
+            standing: Some(self.own_status(now)),
             lease_ms: u32::try_from(lease.as_millis()).unwrap_or(u32::MAX),
             other_support_ms: milliseconds(now.saturating_sub(self.support.of_others)),
         });
@@ -96,7 +101,7 @@ impl Liveness {
         ack: &ProbeAck,
     ) -> Result<(), ProbeError> {
         let standing = ack.standing.as_ref().ok_or(ProbeError::UnknownKind)?;
-        self.isolation.learn(standing.horizon);
+        self.isolation.raise_horizon(standing.horizon);
         let peer = self.peers.get_mut(&from).ok_or(ProbeError::Stranger(from))?;
         let round = self
             .rounds
@@ -105,15 +110,15 @@ impl Liveness {
         let Some((sequence, sent)) = round.copied().filter(|_| ack.boot == self.boot) else {
             return Ok(());
         };
-        if !peer.acks.is_news(ack.boot, ack.sequence) {
+        if !peer.acks.accept_if_newer(ack.boot, ack.sequence) {
             return Ok(());
         }
         peer.round_trip.add(now, now.saturating_sub(sent));
         if (self.rounds.back()).is_some_and(|(_, newest)| sent + self.timers.timeout() <= *newest) {
             return Ok(());
         }
-        peer.observe(now, standing, self.view.applied);
-        if peer.answer(now, sequence, self.view.applied) {
+        peer.record_status(now, standing, self.view.applied);
+        if peer.record_ack(now, sequence, self.view.applied) {
             self.outputs.push_back(Output::Back(from));
         }
         if (standing.term, standing.leader) != (self.view.term, self.view.leader.get()) {
@@ -121,12 +126,12 @@ impl Liveness {
         }
         if standing.leader == self.me.get() {
             let ago = Duration::from_millis(ack.other_support_ms);
-            peer.support(sent, now.saturating_sub(ago));
+            peer.record_support(sent, now.saturating_sub(ago));
         } else if standing.leader == from.get() && ack.lease_ms > 0 {
             let lease = Duration::from_millis(u64::from(ack.lease_ms)).min(self.timers.lease());
             self.support.lease_until = self.support.lease_until.max(sent + lease);
-            self.isolation.hear(sent, standing.applied);
-            self.isolation.advance(self.view.applied);
+            self.isolation.record_leader_ack(sent, standing.applied);
+            self.isolation.record_applied(self.view.applied);
         }
         Ok(())
     }
@@ -147,23 +152,23 @@ impl Liveness {
 
     /// Returns the send time of the newest probes that a quorum acknowledged as followers of this node.
     /// Returns `MAX` if this node is a quorum on its own.
-    pub(super) fn quorum_sent(&self) -> Option<Duration> {
-        self.members.reached(|node| match node == self.me {
+    pub(super) fn quorum_acked_probe_time(&self) -> Option<Duration> {
+        self.members.quorum_lower_bound(|node| match node == self.me {
             true => Some(Duration::MAX),
             false => self.peers.get(&node)?.supported,
         })
     }
 
     /// Returns when this node's lease as leader expires, or zero if it has none.
-    pub(super) fn own_lease(&self) -> Duration {
+    pub(super) fn leader_lease_expiry(&self) -> Duration {
         if self.view.applied < self.inherited {
             return Duration::ZERO;
         }
-        self.quorum_sent()
+        self.quorum_acked_probe_time()
             .map_or(Duration::ZERO, |sent| sent.saturating_add(self.timers.lease()))
     }
 
-    fn standing(&self, now: Duration) -> Standing {
+    fn own_status(&self, now: Duration) -> Standing {
         let mut standing = Standing {
             term: self.view.term,
             leader: self.view.leader.get(),
@@ -175,7 +180,7 @@ impl Liveness {
             wanted_timeout_ms: u32::try_from(self.wanted_timeout(now).as_millis()).unwrap_or(u32::MAX),
             ..Standing::default()
         };
-        self.ways.say(&mut standing);
+        self.ways.write_to_status(&mut standing);
         standing
     }
 }

@@ -44,7 +44,7 @@ impl Node {
     }
 }
 
-struct World {
+struct SimulatedCluster {
     now: Duration,
     random: Random,
     nodes: BTreeMap<u64, Node>,
@@ -68,7 +68,7 @@ struct World {
 
 const STEP: Duration = Duration::from_millis(5);
 
-impl World {
+impl SimulatedCluster {
     fn new(seed: u64, size: u64) -> Self {
         let mut random = Random(seed);
         let nodes = (1..=size).map(|id| (id, node(id, size, &mut random))).collect();
@@ -88,11 +88,11 @@ impl World {
             ways_are_lost: false,
             timers: Timers::default(),
         };
-        (1..=size).for_each(|id| world.show(id, 1, 1));
+        (1..=size).for_each(|id| world.announce_leader(id, 1, 1));
         world
     }
 
-    fn show(&mut self, id: u64, leader: u64, term: u64) {
+    fn announce_leader(&mut self, id: u64, leader: u64, term: u64) {
         let node = self.nodes.get_mut(&id).expect("a node");
         if term >= node.view.term {
             node.view = View {
@@ -120,21 +120,21 @@ impl World {
         self.now += STEP;
         let timers_first = self.random.below(2) == 0;
         if timers_first {
-            self.timers();
+            self.fire_timers();
         }
         self.deliver();
         if !timers_first {
-            self.timers();
+            self.fire_timers();
         }
         self.check_leases();
         if self.ways_are_lost {
-            self.give_away();
+            self.check_degraded_failovers();
         }
     }
 
     /// Lets each leader reassign the groups of degraded nodes, and asserts that no such node, even the leader
     /// itself, still holds a lease. Every node always owns one group, so the reassignments repeat.
-    fn give_away(&mut self) {
+    fn check_degraded_failovers(&mut self) {
         let owned = |id: &u64| Ownership {
             owner: NodeId::new(*id),
             epoch: Epoch::new(1),
@@ -162,7 +162,7 @@ impl World {
         }
     }
 
-    fn timers(&mut self) {
+    fn fire_timers(&mut self) {
         for id in self.nodes.keys().copied().collect::<Vec<_>>() {
             let node = self.nodes.get_mut(&id).expect("a node");
             if node.asleep_until > self.now {
@@ -278,9 +278,9 @@ fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).expect("a short run")
 }
 
-fn lose_a_twentieth(seconds: u64) {
+fn run_with_5_percent_loss(seconds: u64) {
     for (seed, size) in [(1, 3), (2, 5)] {
-        let mut world = World::new(seed, size);
+        let mut world = SimulatedCluster::new(seed, size);
         for _ in 0..seconds {
             world.run(Duration::from_secs(1));
             world.commit(&[]);
@@ -290,15 +290,15 @@ fn lose_a_twentieth(seconds: u64) {
 }
 
 #[test]
-fn loss_of_a_twentieth_takes_nobody_for_dead() {
-    lose_a_twentieth(120);
+fn five_percent_loss_causes_no_false_failure() {
+    run_with_5_percent_loss(120);
 }
 
 #[test]
-fn a_death_is_seen_by_all_within_450_ms() {
+fn all_nodes_detect_a_crash_within_450_ms() {
     for seed in 0..200 {
         let size = 3 + 2 * (seed % 2);
-        let mut world = World::new(seed, size);
+        let mut world = SimulatedCluster::new(seed, size);
         world.run(Duration::from_millis(1_000 + seed % 97));
         let victim = 1 + seed % size;
         world.nodes.get_mut(&victim).expect("a node").asleep_until = Duration::MAX;
@@ -320,9 +320,9 @@ fn a_death_is_seen_by_all_within_450_ms() {
 }
 
 #[test]
-fn a_stalled_judge_takes_nobody_for_dead() {
+fn stalled_node_declares_no_other_node_down() {
     for seed in 0..50 {
-        let mut world = World::new(seed, 3);
+        let mut world = SimulatedCluster::new(seed, 3);
         world.run(Duration::from_secs(3));
         let judge = 1 + seed % 3;
         world.nodes.get_mut(&judge).expect("a node").asleep_until = world.now + Duration::from_secs(30);
@@ -343,8 +343,8 @@ fn a_stalled_judge_takes_nobody_for_dead() {
 }
 
 #[test]
-fn who_hears_no_commits_is_not_alive() {
-    let mut world = World::new(4, 3);
+fn node_that_misses_commits_is_down() {
+    let mut world = SimulatedCluster::new(4, 3);
     for _ in 0..20 {
         world.run(Duration::from_millis(100));
         world.commit(&[3]);
@@ -359,9 +359,9 @@ fn who_hears_no_commits_is_not_alive() {
 }
 
 #[test]
-fn who_hears_nothing_is_down_and_not_fresh() {
+fn node_that_receives_nothing_is_down_and_has_no_lease() {
     for seed in 0..50 {
-        let mut world = World::new(seed, 3);
+        let mut world = SimulatedCluster::new(seed, 3);
         world.run(Duration::from_secs(3));
         world.cut = [(1, 3), (2, 3)].into();
         world.run(Duration::from_millis(1_000));
@@ -381,15 +381,15 @@ fn who_hears_nothing_is_down_and_not_fresh() {
 
 /// Elections here ignore Raft's own timers, which makes the test stricter than reality.
 #[test]
-fn nobody_is_replaced_while_it_is_fresh() {
+fn no_failover_while_the_owner_holds_a_lease() {
     let mut judged = 0;
     for seed in 0..50 {
         let size = 3 + 2 * (seed % 2);
-        let mut world = World::new(seed, size);
+        let mut world = SimulatedCluster::new(seed, size);
         world.delay_max_ms = 1 + seed % 30;
         let mut term = 1;
         for _ in 0..60 {
-            disturb(&mut world, size, &mut term);
+            inject_random_event(&mut world, size, &mut term);
             let time = 10 + world.random.below(600);
             world.run(Duration::from_millis(time));
         }
@@ -401,7 +401,7 @@ fn nobody_is_replaced_while_it_is_fresh() {
 /// Changes the timers whenever a leader proposes it, between partitions and elections. With `is_careless`,
 /// the timeout is shortened as soon as the lease is. Returns how often the timeout was shortened.
 fn change_timers(seed: u64, is_careless: bool) -> u32 {
-    let mut world = World::new(seed, 3);
+    let mut world = SimulatedCluster::new(seed, 3);
     world.delay_max_ms = 1 + seed % 30;
     let (mut term, mut shortened) = (1, 0);
     for round in 0..600 {
@@ -433,7 +433,7 @@ fn change_timers(seed: u64, is_careless: bool) -> u32 {
             world.commit(&[missing]);
         }
         if world.random.below(4) == 0 {
-            disturb(&mut world, 3, &mut term);
+            inject_random_event(&mut world, 3, &mut term);
         } else if world.random.below(3) == 0 {
             world.cut.clear();
             world.commit(&[]);
@@ -445,7 +445,7 @@ fn change_timers(seed: u64, is_careless: bool) -> u32 {
 }
 
 #[test]
-fn no_node_is_replaced_while_it_is_fresh_although_the_timers_change() {
+fn no_failover_during_a_lease_while_timers_change() {
     let shortened: u32 = (0..12).map(|seed| change_timers(seed, false)).sum();
     assert!(shortened >= 12, "the timeout was shortened {shortened} times");
 }
@@ -459,11 +459,11 @@ fn shortening_the_timeout_together_with_the_lease_makes_two_owners() {
 }
 
 #[test]
-fn nobody_without_a_way_loses_its_groups_while_it_is_fresh() {
+fn degraded_node_keeps_its_groups_until_its_lease_expires() {
     let mut given_away = 0;
     for seed in 0..50 {
         let size = 3 + 2 * (seed % 2);
-        let mut world = World::new(seed, size);
+        let mut world = SimulatedCluster::new(seed, size);
         world.ways_are_lost = true;
         world.delay_max_ms = 1 + seed % 30;
         let mut term = 1;
@@ -474,7 +474,7 @@ fn nobody_without_a_way_loses_its_groups_while_it_is_fresh() {
             let ways = Ways { lacs, core };
             world.nodes.get_mut(&one).expect("a node").liveness.set_ways(ways);
             if world.random.below(3) == 0 {
-                disturb(&mut world, size, &mut term);
+                inject_random_event(&mut world, size, &mut term);
             }
             let time = 10 + world.random.below(600);
             world.run(Duration::from_millis(time));
@@ -484,7 +484,7 @@ fn nobody_without_a_way_loses_its_groups_while_it_is_fresh() {
     assert!(given_away > 500, "the runs gave nothing away: {given_away}");
 }
 
-fn disturb(world: &mut World, size: u64, term: &mut u64) {
+fn inject_random_event(world: &mut SimulatedCluster, size: u64, term: &mut u64) {
     let one = 1 + world.random.below(size);
     let other = 1 + world.random.below(size);
     match world.random.below(8) {
@@ -504,9 +504,9 @@ fn disturb(world: &mut World, size: u64, term: &mut u64) {
 }
 
 /// Announces a new leader to a bare majority, one node at a time. The other nodes keep the old leader.
-fn elect(world: &mut World, size: u64, leader: u64, term: &mut u64) {
+fn elect(world: &mut SimulatedCluster, size: u64, leader: u64, term: &mut u64) {
     *term += 1;
-    world.show(leader, leader, *term);
+    world.announce_leader(leader, leader, *term);
     let mut voters = 1;
     let first = world.random.below(size);
     for voter in (0..size)
@@ -516,7 +516,7 @@ fn elect(world: &mut World, size: u64, leader: u64, term: &mut u64) {
         if voters <= size / 2 {
             let wait = world.random.below(40);
             world.run(Duration::from_millis(wait));
-            world.show(voter, leader, *term);
+            world.announce_leader(voter, leader, *term);
             voters += 1;
         }
     }
@@ -527,7 +527,7 @@ mod long {
 
     #[test]
     #[ignore = "slow: run by test --long"]
-    fn loss_of_a_twentieth_takes_nobody_for_dead_for_hours() {
-        lose_a_twentieth(4 * 3_600);
+    fn five_percent_loss_causes_no_false_failure_for_hours() {
+        run_with_5_percent_loss(4 * 3_600);
     }
 }

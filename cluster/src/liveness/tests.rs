@@ -36,7 +36,7 @@ fn view(leader: u64) -> View {
     }
 }
 
-fn standing(leader: u64) -> Standing {
+fn status_with_leader(leader: u64) -> Standing {
     Standing {
         term: 3,
         leader,
@@ -78,7 +78,7 @@ fn drain(liveness: &mut Liveness) -> Vec<Output> {
     std::iter::from_fn(|| liveness.poll_output()).collect()
 }
 
-fn bodies(outputs: &[Output]) -> Vec<(u64, Body)> {
+fn sent_messages(outputs: &[Output]) -> Vec<(u64, Body)> {
     let sent = outputs.iter().filter_map(|output| match output {
         Output::Send { to, octets } => Some((to.get(), Datagram::decode(octets.as_slice()).ok()?.body?)),
         Output::Down(_) | Output::Back(_) | Output::Lonely(_) => None,
@@ -86,7 +86,7 @@ fn bodies(outputs: &[Output]) -> Vec<(u64, Body)> {
     sent.collect()
 }
 
-fn give(liveness: &mut Liveness, now: Duration, from: u64, body: Body) {
+fn deliver_message(liveness: &mut Liveness, now: Duration, from: u64, body: Body) {
     let octets = Datagram { body: Some(body) }.encode_to_vec();
     liveness
         .handle_message(now, NodeId::new(from), &octets)
@@ -97,20 +97,26 @@ fn ack(sequence: u64, leader: u64, lease_ms: u32) -> Body {
     Body::Ack(ProbeAck {
         sequence,
         boot: BOOT,
-        standing: Some(standing(leader)),
+        standing: Some(status_with_leader(leader)),
         lease_ms,
         other_support_ms: 10_000,
     })
 }
 
 /// Runs a probe round every 20 ms from `from` to `to`. The `answering` nodes acknowledge immediately.
-fn rounds(liveness: &mut Liveness, from: u64, to: u64, answering: &[u64], leader: u64) -> Vec<Output> {
+fn run_probe_rounds(
+    liveness: &mut Liveness,
+    from: u64,
+    to: u64,
+    answering: &[u64],
+    leader: u64,
+) -> Vec<Output> {
     let mut outputs = Vec::new();
     for time in (from..to).step_by(20) {
         liveness.handle_timeout(at(time));
         let sequence = liveness.next_sequence - 1;
         for node in answering {
-            give(liveness, at(time), *node, ack(sequence, leader, 200));
+            deliver_message(liveness, at(time), *node, ack(sequence, leader, 200));
         }
         outputs.extend(
             drain(liveness)
@@ -122,20 +128,20 @@ fn rounds(liveness: &mut Liveness, from: u64, to: u64, answering: &[u64], leader
 }
 
 #[test]
-fn everybody_is_probed_every_20_ms() {
+fn all_members_are_probed_every_20_ms() {
     let mut liveness = one_of_three(2);
     assert_eq!(liveness.poll_timeout(), T0);
     liveness.handle_timeout(T0);
     let standing = Standing {
         incarnation: 1,
-        ..standing(2)
+        ..status_with_leader(2)
     };
     let probe = Body::Probe(Probe {
         sequence: 1,
         boot: BOOT,
         standing: Some(standing),
     });
-    assert_eq!(bodies(&drain(&mut liveness)), [(2, probe), (3, probe)]);
+    assert_eq!(sent_messages(&drain(&mut liveness)), [(2, probe), (3, probe)]);
     assert_eq!(liveness.poll_timeout(), at(20));
     liveness.handle_timeout(at(19));
     assert_eq!(drain(&mut liveness), []);
@@ -147,30 +153,30 @@ fn a_probe_is_acknowledged() {
     let probe = Probe {
         sequence: 9,
         boot: 4,
-        standing: Some(standing(2)),
+        standing: Some(status_with_leader(2)),
     };
-    give(&mut liveness, at(0), 3, Body::Probe(probe));
+    deliver_message(&mut liveness, at(0), 3, Body::Probe(probe));
     let expected = ProbeAck {
         sequence: 9,
         boot: 4,
         standing: Some(Standing {
             incarnation: 1,
-            ..standing(2)
+            ..status_with_leader(2)
         }),
         lease_ms: 0,
         other_support_ms: 0,
     };
-    assert_eq!(bodies(&drain(&mut liveness)), [(3, Body::Ack(expected))]);
+    assert_eq!(sent_messages(&drain(&mut liveness)), [(3, Body::Ack(expected))]);
 }
 
 #[test]
-fn a_follower_is_fresh_for_200_ms_from_the_sending() {
+fn follower_lease_lasts_200_ms_from_sending_the_probe() {
     let mut liveness = one_of_three(2);
     assert_eq!(liveness.fresh_until(), Some(Duration::ZERO));
     liveness.handle_timeout(at(0));
-    give(&mut liveness, at(30), 3, ack(1, 2, 200));
+    deliver_message(&mut liveness, at(30), 3, ack(1, 2, 200));
     assert_eq!(liveness.fresh_until(), Some(Duration::ZERO), "not the leader's");
-    give(&mut liveness, at(40), 2, ack(1, 2, u32::MAX));
+    deliver_message(&mut liveness, at(40), 2, ack(1, 2, u32::MAX));
     assert_eq!(liveness.fresh_until(), Some(at(200)));
     liveness.set_view(
         at(50),
@@ -184,29 +190,29 @@ fn a_follower_is_fresh_for_200_ms_from_the_sending() {
 }
 
 #[test]
-fn a_follower_is_not_fresher_than_its_leader() {
+fn follower_lease_does_not_outlast_the_leader_lease() {
     let mut liveness = one_of_three(2);
     liveness.handle_timeout(at(0));
-    give(&mut liveness, at(10), 2, ack(1, 2, 60));
+    deliver_message(&mut liveness, at(10), 2, ack(1, 2, 60));
     assert_eq!(liveness.fresh_until(), Some(at(60)));
 }
 
 #[test]
-fn a_leader_is_fresh_by_a_quorum_and_vouches_for_what_is_left() {
+fn leader_gets_its_lease_from_a_quorum_and_grants_the_remainder() {
     let mut liveness = one_of_three(1);
     liveness.handle_timeout(at(0));
     assert_eq!(liveness.fresh_until(), Some(Duration::ZERO));
-    give(&mut liveness, at(5), 2, ack(1, 1, 0));
+    deliver_message(&mut liveness, at(5), 2, ack(1, 1, 0));
     assert_eq!(liveness.fresh_until(), Some(at(200)));
     drain(&mut liveness);
     let probe = Body::Probe(Probe {
         sequence: 1,
         boot: 1,
-        standing: Some(standing(1)),
+        standing: Some(status_with_leader(1)),
     });
-    give(&mut liveness, at(8), 2, probe);
-    give(&mut liveness, at(8), 3, probe);
-    let leases: Vec<u32> = bodies(&drain(&mut liveness))
+    deliver_message(&mut liveness, at(8), 2, probe);
+    deliver_message(&mut liveness, at(8), 3, probe);
+    let leases: Vec<u32> = sent_messages(&drain(&mut liveness))
         .iter()
         .filter_map(|(_, body)| match body {
             Body::Ack(ack) => Some(ack.lease_ms),
@@ -217,7 +223,7 @@ fn a_leader_is_fresh_by_a_quorum_and_vouches_for_what_is_left() {
 }
 
 #[test]
-fn a_leader_that_has_not_applied_its_log_is_not_fresh() {
+fn leader_has_no_lease_until_it_has_applied_its_log() {
     let mut liveness = one_of_three(2);
     liveness.set_view(
         at(0),
@@ -231,7 +237,7 @@ fn a_leader_that_has_not_applied_its_log_is_not_fresh() {
     liveness.handle_timeout(at(0));
     let standing = Standing {
         term: 4,
-        ..standing(1)
+        ..status_with_leader(1)
     };
     let ack = ProbeAck {
         sequence: 1,
@@ -239,7 +245,7 @@ fn a_leader_that_has_not_applied_its_log_is_not_fresh() {
         standing: Some(standing),
         ..ProbeAck::default()
     };
-    give(&mut liveness, at(1), 2, Body::Ack(ack));
+    deliver_message(&mut liveness, at(1), 2, Body::Ack(ack));
     assert_eq!(liveness.fresh_until(), Some(Duration::ZERO));
     liveness.set_view(
         at(2),
@@ -255,7 +261,7 @@ fn a_leader_that_has_not_applied_its_log_is_not_fresh() {
 }
 
 #[test]
-fn a_group_of_one_is_always_fresh_and_never_lonely() {
+fn standalone_node_always_has_a_lease_and_a_quorum() {
     let mut liveness = Liveness::new(
         NodeId::new(1),
         BOOT,
@@ -264,42 +270,42 @@ fn a_group_of_one_is_always_fresh_and_never_lonely() {
     );
     assert_eq!(liveness.fresh_until(), None);
     liveness.set_view(T0, view(1));
-    assert_eq!(rounds(&mut liveness, 0, 5_000, &[], 1), []);
+    assert_eq!(run_probe_rounds(&mut liveness, 0, 5_000, &[], 1), []);
     assert!(liveness.judgement(at(5_000)).is_some());
 }
 
 #[test]
-fn a_new_leader_waits_for_the_leases_of_the_old() {
+fn new_leader_waits_for_earlier_leases_to_expire() {
     let mut liveness = one_of_three(2);
-    rounds(&mut liveness, 0, 1_000, &[2, 3], 2);
+    run_probe_rounds(&mut liveness, 0, 1_000, &[2, 3], 2);
     // Node 1 acknowledges the old leader's probes until just before it becomes the leader.
     let probe = Body::Probe(Probe {
         sequence: 1,
         boot: 1,
-        standing: Some(standing(2)),
+        standing: Some(status_with_leader(2)),
     });
-    give(&mut liveness, at(981), 2, probe);
+    deliver_message(&mut liveness, at(981), 2, probe);
     liveness.set_view(at(1_000), View { term: 3, ..view(1) });
     liveness.handle_closed(at(1_000), NodeId::new(2));
-    rounds(&mut liveness, 1_000, 1_200, &[3], 1);
+    run_probe_rounds(&mut liveness, 1_000, 1_200, &[3], 1);
     assert_eq!(liveness.judgement(at(1_200)), None);
-    rounds(&mut liveness, 1_200, 1_220, &[3], 1);
+    run_probe_rounds(&mut liveness, 1_200, 1_220, &[3], 1);
     let judgement = liveness.judgement(at(1_201)).expect("981 + 220");
     assert_eq!(judgement.down, by_node([(2, 5)]));
     assert_eq!(judgement.alive, by_node([(1, 1), (3, 5)]));
 }
 
 #[test]
-fn a_dead_owner_is_replaced_and_vouched_for_again_when_it_knows() {
+fn replaced_owner_gets_a_lease_only_after_applying_the_failover() {
     let mut liveness = one_of_three(1);
-    rounds(&mut liveness, 0, 1_000, &[2, 3], 1);
+    run_probe_rounds(&mut liveness, 0, 1_000, &[2, 3], 1);
     let groups = [Ownership {
         owner: NodeId::new(2),
         epoch: Epoch::new(1),
         incarnation: 5,
     }];
     assert_eq!(liveness.reassign(at(1_000), &groups, &[].into()), []);
-    let outputs = rounds(&mut liveness, 1_000, 1_400, &[3], 1);
+    let outputs = run_probe_rounds(&mut liveness, 1_000, 1_400, &[3], 1);
     assert_eq!(outputs, [Output::Down(NodeId::new(2))]);
     let due = liveness.reassign(at(1_390), &groups, &[].into());
     assert_eq!(
@@ -313,7 +319,7 @@ fn a_dead_owner_is_replaced_and_vouched_for_again_when_it_knows() {
     );
 
     assert_eq!(
-        rounds(&mut liveness, 1_400, 1_500, &[2, 3], 1),
+        run_probe_rounds(&mut liveness, 1_400, 1_500, &[2, 3], 1),
         [Output::Back(NodeId::new(2))]
     );
     let mut sequence = 0;
@@ -321,15 +327,15 @@ fn a_dead_owner_is_replaced_and_vouched_for_again_when_it_knows() {
         sequence += 1;
         let standing = Standing {
             applied,
-            ..standing(1)
+            ..status_with_leader(1)
         };
         let probe = Probe {
             sequence,
             boot: 1,
             standing: Some(standing),
         };
-        give(liveness, at(1_490), 2, Body::Probe(probe));
-        match bodies(&drain(liveness)).as_slice() {
+        deliver_message(liveness, at(1_490), 2, Body::Probe(probe));
+        match sent_messages(&drain(liveness)).as_slice() {
             [(2, Body::Ack(ack))] => ack.lease_ms,
             other => panic!("{other:?}"),
         }
@@ -341,12 +347,12 @@ fn a_dead_owner_is_replaced_and_vouched_for_again_when_it_knows() {
 }
 
 #[test]
-fn a_closed_and_refused_member_is_down_now() {
+fn member_that_refuses_connections_is_down_immediately() {
     let mut liveness = one_of_three(1);
-    rounds(&mut liveness, 0, 100, &[2, 3], 1);
+    run_probe_rounds(&mut liveness, 0, 100, &[2, 3], 1);
     liveness.handle_closed(at(90), NodeId::new(3));
     assert_eq!(drain(&mut liveness), [Output::Down(NodeId::new(3))]);
-    give(&mut liveness, at(91), 3, ack(5, 1, 0));
+    deliver_message(&mut liveness, at(91), 3, ack(5, 1, 0));
     assert!(
         !liveness.is_alive(NodeId::new(3)),
         "an acknowledgement from before"
@@ -354,10 +360,10 @@ fn a_closed_and_refused_member_is_down_now() {
 }
 
 #[test]
-fn without_leader_or_quorum_for_two_seconds_it_is_lonely() {
+fn missing_leader_or_quorum_is_reported_after_two_seconds() {
     let mut liveness = one_of_three(2);
     assert_eq!(
-        rounds(&mut liveness, 0, 1_000, &[2, 3], 2),
+        run_probe_rounds(&mut liveness, 0, 1_000, &[2, 3], 2),
         [Output::Back(NodeId::new(2)), Output::Back(NodeId::new(3))]
     );
     liveness.set_view(
@@ -367,14 +373,17 @@ fn without_leader_or_quorum_for_two_seconds_it_is_lonely() {
             ..view(0)
         },
     );
-    assert_eq!(rounds(&mut liveness, 1_000, 980 + LONELY_MS, &[2, 3], 2), []);
     assert_eq!(
-        rounds(&mut liveness, 980 + LONELY_MS, 4_000, &[2, 3], 2),
+        run_probe_rounds(&mut liveness, 1_000, 980 + LONELY_MS, &[2, 3], 2),
+        []
+    );
+    assert_eq!(
+        run_probe_rounds(&mut liveness, 980 + LONELY_MS, 4_000, &[2, 3], 2),
         [Output::Lonely(true)]
     );
     liveness.set_view(at(4_000), view(2));
     assert_eq!(
-        rounds(&mut liveness, 4_000, 4_100, &[2, 3], 2),
+        run_probe_rounds(&mut liveness, 4_000, 4_100, &[2, 3], 2),
         [Output::Lonely(false)]
     );
 }
@@ -382,39 +391,39 @@ fn without_leader_or_quorum_for_two_seconds_it_is_lonely() {
 #[test]
 fn a_stall_does_not_delay_the_report_of_a_quorum_that_was_already_lost() {
     let mut liveness = one_of_three(2);
-    rounds(&mut liveness, 0, 1_000, &[2, 3], 2);
-    assert!(!rounds(&mut liveness, 1_000, 1_500, &[], 2).contains(&Output::Lonely(true)));
-    let after_stall = rounds(&mut liveness, 1_500 + LONELY_MS, 1_600 + LONELY_MS, &[], 2);
+    run_probe_rounds(&mut liveness, 0, 1_000, &[2, 3], 2);
+    assert!(!run_probe_rounds(&mut liveness, 1_000, 1_500, &[], 2).contains(&Output::Lonely(true)));
+    let after_stall = run_probe_rounds(&mut liveness, 1_500 + LONELY_MS, 1_600 + LONELY_MS, &[], 2);
     assert_eq!(after_stall, [Output::Lonely(true)]);
 }
 
 #[test]
-fn who_was_never_heard_has_two_seconds() {
+fn member_that_never_answered_is_down_after_two_seconds() {
     let mut liveness = one_of_three(1);
     assert_eq!(
-        rounds(&mut liveness, 0, 2_000, &[2], 1),
+        run_probe_rounds(&mut liveness, 0, 2_000, &[2], 1),
         [Output::Back(NodeId::new(2))]
     );
     let judgement = liveness.judgement(at(1_990)).expect("leads");
     assert_eq!(judgement.undecided, NodeId::each([3]));
     assert_eq!(
-        rounds(&mut liveness, 2_000, 2_020, &[2], 1),
+        run_probe_rounds(&mut liveness, 2_000, 2_020, &[2], 1),
         [Output::Down(NodeId::new(3))]
     );
 }
 
 #[test]
-fn a_removed_member_is_undecided_until_its_lease_is_over() {
+fn removed_member_is_undecided_until_its_lease_expires() {
     let mut liveness = one_of_three(1);
-    rounds(&mut liveness, 0, 1_000, &[2, 3], 1);
+    run_probe_rounds(&mut liveness, 0, 1_000, &[2, 3], 1);
     let probe = Body::Probe(Probe {
         sequence: 1,
         boot: 1,
-        standing: Some(standing(1)),
+        standing: Some(status_with_leader(1)),
     });
-    give(&mut liveness, at(985), 3, probe);
+    deliver_message(&mut liveness, at(985), 3, probe);
     liveness.set_members(at(990), Members::voting(NodeId::each::<Vec<_>>(1..=2)));
-    rounds(&mut liveness, 1_000, 1_220, &[2], 1);
+    run_probe_rounds(&mut liveness, 1_000, 1_220, &[2], 1);
     assert_eq!(
         liveness.judgement(at(1_204)).expect("leads").undecided,
         NodeId::each([3])
@@ -427,14 +436,14 @@ fn a_removed_member_is_undecided_until_its_lease_is_over() {
 }
 
 #[test]
-fn acknowledgements_of_old_rounds_and_of_an_earlier_process_count_for_nothing() {
+fn acks_for_old_rounds_or_an_earlier_process_are_ignored() {
     let mut liveness = one_of_three(1);
-    rounds(&mut liveness, 0, 400, &[], 1);
-    give(&mut liveness, at(390), 2, ack(1, 1, 0));
+    run_probe_rounds(&mut liveness, 0, 400, &[], 1);
+    deliver_message(&mut liveness, at(390), 2, ack(1, 1, 0));
     let Body::Ack(of_before) = ack(20, 1, 0) else {
         unreachable!("an acknowledgement")
     };
-    give(
+    deliver_message(
         &mut liveness,
         at(390),
         2,
@@ -444,12 +453,12 @@ fn acknowledgements_of_old_rounds_and_of_an_earlier_process_count_for_nothing() 
         }),
     );
     assert!(!liveness.is_alive(NodeId::new(2)));
-    give(&mut liveness, at(390), 2, ack(20, 1, 0));
+    deliver_message(&mut liveness, at(390), 2, ack(20, 1, 0));
     assert!(liveness.is_alive(NodeId::new(2)));
 }
 
 #[test]
-fn what_is_no_probe_is_an_error() {
+fn invalid_datagrams_are_rejected() {
     let mut liveness = one_of_three(1);
     assert_eq!(
         liveness.handle_message(T0, NodeId::new(2), &[]),
@@ -474,7 +483,7 @@ proptest! {
     /// Sends random bytes, and well-formed messages with random fields, at random times. The lease must never
     /// exceed 200 ms.
     #[test]
-    fn nothing_received_panics_or_makes_fresh_for_long(
+    fn arbitrary_input_causes_no_panic_and_no_overlong_lease(
         octets in proptest::collection::vec(any::<u8>(), 0..300),
         numbers in any::<[u64; 6]>(),
         lease_ms in any::<u32>(),
@@ -488,11 +497,11 @@ proptest! {
         let _ = liveness.handle_message(at(wait), NodeId::new(2), &octets);
         let [sequence, boot, term, applied, incarnation, other_support_ms] = numbers;
         let wild = Standing { term, leader, applied, incarnation, wayless, way_in_doubt, full, horizon: applied, lacs, core, health: lacs, wanted_timeout_ms: applied as u32 };
-        for standing in [wild, standing(leader)] {
+        for standing in [wild, status_with_leader(leader)] {
             let standing = Some(standing);
-            give(&mut liveness, at(wait), 2, Body::Probe(Probe { sequence, boot, standing }));
+            deliver_message(&mut liveness, at(wait), 2, Body::Probe(Probe { sequence, boot, standing }));
             let ack = ProbeAck { sequence: 1, boot: BOOT, standing, lease_ms, other_support_ms };
-            give(&mut liveness, at(wait), 2, Body::Ack(ack));
+            deliver_message(&mut liveness, at(wait), 2, Body::Ack(ack));
         }
         liveness.handle_timeout(at(wait));
         let fresh = liveness.fresh_until().expect("one of three");

@@ -13,20 +13,20 @@ use prost::Message;
 use raft::eraftpb::{ConfState, Entry, HardState};
 
 use super::disk::{Disk, DiskFile, SystemDisk};
-use super::entry_index::{Collect, Place, Places};
+use super::entry_index::{EntryCollector, EntryIndex, EntryLocation};
 use super::error::LogError;
-use super::frame::{self, FRAME_HEADER_OCTETS, Kind};
-use super::recovery::{self, Found};
+use super::frame::{self, FRAME_HEADER_OCTETS, RecordKind};
+use super::recovery::{self, RecoveredLog};
 use super::segment::{HEADER_OCTETS, Segment};
 use super::snapshot_file::{self, SnapshotFile};
-use super::spare_segments::Spares;
+use super::spare_segments::SpareSegments;
 use super::{LogSizes, LogStore, Recovery, SnapshotMeta};
 use crate::limits::{RECORD_OCTETS_MAX, SEGMENT_OCTETS, SNAPSHOT_LOG_OCTETS_MIN, SPARE_SEGMENTS};
 use crate::log_records::SegmentStart;
 use crate::table::{RestoreError, TableImage};
 
-/// If a snapshot is at least this large, [`close_slowly`] frees the files that it replaces.
-const LARGE_SNAPSHOT_OCTETS: u64 = 8 << 20;
+/// If a snapshot is at least this large, [`close_in_background`] frees the files that it replaces.
+const LARGE_SNAPSHOT_BYTES: u64 = 8 << 20;
 /// Pause between freeing two files, which gives the disk time for the log's syncs.
 const CLOSE_PAUSE: Duration = Duration::from_millis(100);
 
@@ -56,7 +56,7 @@ impl Default for DiskLogOptions {
 
 /// A segment that is no longer written to.
 #[derive(Debug)]
-pub(super) struct Sealed {
+pub(super) struct SealedSegment {
     pub(super) number: u64,
     pub(super) path: PathBuf,
     pub(super) file: Arc<dyn DiskFile>,
@@ -66,7 +66,7 @@ pub(super) struct Sealed {
 
 /// A snapshot being written.
 #[derive(Debug)]
-struct Job {
+struct SnapshotJob {
     meta: SnapshotMeta,
     result: Receiver<Result<u64, LogError>>,
     thread: JoinHandle<()>,
@@ -85,17 +85,17 @@ pub struct DiskLog {
     written_hard_state: HardState,
     snapshot: SnapshotMeta,
     snapshot_file: Option<SnapshotFile>,
-    places: Places,
-    sealed: VecDeque<Sealed>,
+    places: EntryIndex,
+    sealed: VecDeque<SealedSegment>,
     /// `None` until `bootstrap`.
     active: Option<Segment>,
     /// The highest index in the active segment.
     active_last_index: u64,
     /// Frames not written yet.
     buffer: Vec<u8>,
-    spares: Spares,
+    spares: SpareSegments,
     octets_since_snapshot: u64,
-    job: Option<Job>,
+    job: Option<SnapshotJob>,
     recovery: Recovery,
     /// The lock on the data directory, held while the log is open.
     _lock: File,
@@ -111,7 +111,7 @@ impl DiskLog {
     pub fn open_with(folder: &Path, options: DiskLogOptions) -> Result<Self, LogError> {
         let lock = recovery::lock(folder)?;
         let found = recovery::recover(folder, &options)?;
-        let Found {
+        let RecoveredLog {
             node_id,
             first_members,
             hard_state,
@@ -154,7 +154,7 @@ impl DiskLog {
             term,
             ..Entry::default()
         };
-        self.write(Kind::Entry, &marker.encode_to_vec())?;
+        self.write(RecordKind::Entry, &marker.encode_to_vec())?;
         self.flush()
     }
 
@@ -164,15 +164,15 @@ impl DiskLog {
 
     /// Appends a framed record to the write buffer, first starting a new segment if the active one is full.
     /// Returns the record's offset and segment number.
-    fn write(&mut self, kind: Kind, record: &[u8]) -> Result<(u64, u64), LogError> {
-        let octets = frame::framed_octets(record.len()) as u64;
+    fn write(&mut self, kind: RecordKind, record: &[u8]) -> Result<(u64, u64), LogError> {
+        let octets = frame::framed_size(record.len()) as u64;
         let smallest = self.options.segment_octets - HEADER_OCTETS;
         if record.len() > RECORD_OCTETS_MAX || octets > smallest / 2 {
             return Err(LogError::RecordTooLarge { octets: record.len() });
         }
         let buffered = self.buffer.len() as u64;
-        if self.active().room() < buffered + octets {
-            self.roll()?;
+        if self.active().free_bytes() < buffered + octets {
+            self.rotate_segment()?;
         }
         let Segment { number, end, .. } = *self.active();
         let offset = end + self.buffer.len() as u64 + FRAME_HEADER_OCTETS as u64;
@@ -182,7 +182,7 @@ impl DiskLog {
     }
 
     /// Seals the active segment and begins the next one.
-    fn roll(&mut self) -> Result<(), LogError> {
+    fn rotate_segment(&mut self) -> Result<(), LogError> {
         self.flush()?;
         let full = self.active.take().expect("raft writes after bootstrap only");
         let Segment {
@@ -192,16 +192,16 @@ impl DiskLog {
             end,
             ..
         } = full;
-        self.sealed.push_back(Sealed {
+        self.sealed.push_back(SealedSegment {
             number,
             path,
             file,
             last_index: self.active_last_index,
         });
-        self.begin(number + 1, end)
+        self.begin_segment(number + 1, end)
     }
 
-    fn begin(&mut self, number: u64, previous_end: u64) -> Result<(), LogError> {
+    fn begin_segment(&mut self, number: u64, previous_end: u64) -> Result<(), LogError> {
         let spare = self.spares.take()?;
         let path = recovery::segment_path(&self.folder, number);
         let disk = &*self.options.disk;
@@ -221,7 +221,7 @@ impl DiskLog {
             node_id: self.node_id,
         };
         self.written_hard_state = self.hard_state;
-        self.write(Kind::Start, &start.encode_to_vec())?;
+        self.write(RecordKind::Start, &start.encode_to_vec())?;
         Ok(())
     }
 
@@ -236,7 +236,7 @@ impl DiskLog {
         Ok(())
     }
 
-    fn read_place(&self, index: u64, place: &Place) -> Result<Entry, LogError> {
+    fn read_entry(&self, index: u64, place: &EntryLocation) -> Result<Entry, LogError> {
         let sealed = self.sealed.iter().find(|sealed| sealed.number == place.segment);
         let active = self
             .active
@@ -266,7 +266,7 @@ impl DiskLog {
 
     /// Switches to a newly written snapshot, and deletes the segments that it covers and the previous
     /// snapshot.
-    fn adopt(&mut self, meta: SnapshotMeta, octets: u64) -> Result<(), LogError> {
+    fn switch_to_snapshot(&mut self, meta: SnapshotMeta, octets: u64) -> Result<(), LogError> {
         self.flush()?;
         let path = snapshot_file::path(&self.folder, meta.index);
         self.places.compact(meta.index);
@@ -288,11 +288,11 @@ impl DiskLog {
         {
             obsolete.push(old.path);
         }
-        let defers = octets >= LARGE_SNAPSHOT_OCTETS && !self.reserve_in_use();
+        let defers = octets >= LARGE_SNAPSHOT_BYTES && !self.reserve_in_use();
         let open = |path: &PathBuf| self.options.disk.open(path).ok();
         let held = obsolete.iter().filter(|_| defers).filter_map(open).collect();
         obsolete.iter().try_for_each(|path| self.remove(path))?;
-        close_slowly(held);
+        close_in_background(held);
         self.snapshot = meta;
         self.options
             .disk
@@ -316,7 +316,7 @@ impl DiskLog {
 
 /// Closes removed files one at a time on a background thread. The kernel frees a removed file when it is
 /// closed, and for hundreds of megabytes that takes longer than the failure timeout.
-fn close_slowly(removed: Vec<Box<dyn DiskFile>>) {
+fn close_in_background(removed: Vec<Box<dyn DiskFile>>) {
     if !removed.is_empty() {
         let close = || {
             removed
@@ -349,7 +349,7 @@ impl LogStore for DiskLog {
         match self.active {
             // An earlier process created the segment, but exited before writing its first record.
             Some(_) => self.write_start()?,
-            None => self.begin(1, 0)?,
+            None => self.begin_segment(1, 0)?,
         }
         self.sync()
     }
@@ -378,11 +378,11 @@ impl LogStore for DiskLog {
     }
 
     fn entries(&self, low: u64, high: u64, octets_max: u64) -> Result<Vec<Entry>, LogError> {
-        let mut collect = Collect::new(octets_max);
+        let mut collect = EntryCollector::new(octets_max);
         for index in low..high {
             let entry = match (self.places.cached(index), self.places.get(index)) {
                 (Some(entry), _) => entry.clone(),
-                (None, Some(place)) => self.read_place(index, place)?,
+                (None, Some(place)) => self.read_entry(index, place)?,
                 (None, None) => break,
             };
             if !collect.add(entry) {
@@ -394,13 +394,13 @@ impl LogStore for DiskLog {
 
     fn append(&mut self, entries: &[Entry]) -> Result<(), LogError> {
         if self.written_hard_state != self.hard_state {
-            self.write(Kind::HardState, &self.hard_state.encode_to_vec())?;
+            self.write(RecordKind::HardState, &self.hard_state.encode_to_vec())?;
             self.written_hard_state = self.hard_state;
         }
         for entry in entries {
             let record = entry.encode_to_vec();
-            let (offset, segment) = self.write(Kind::Entry, &record)?;
-            let place = Place {
+            let (offset, segment) = self.write(RecordKind::Entry, &record)?;
+            let place = EntryLocation {
                 term: entry.term,
                 segment,
                 offset,
@@ -453,7 +453,7 @@ impl LogStore for DiskLog {
             .spawn(write);
         let thread = thread.map_err(LogError::io("start a thread for", &self.folder))?;
         self.octets_since_snapshot = 0;
-        self.job = Some(Job { meta, result, thread });
+        self.job = Some(SnapshotJob { meta, result, thread });
         Ok(())
     }
 
@@ -464,10 +464,10 @@ impl LogStore for DiskLog {
         let result = match job.result.try_recv() {
             Ok(result) => result,
             Err(TryRecvError::Empty) => return Ok(None),
-            Err(TryRecvError::Disconnected) => return Ok(Some(Err(self.abandon_job()))),
+            Err(TryRecvError::Disconnected) => return Ok(Some(Err(self.join_snapshot_thread()))),
         };
         let meta = job.meta.clone();
-        self.abandon_job();
+        self.join_snapshot_thread();
         match result {
             // A snapshot installed from the leader has superseded this one.
             Ok(_) if meta.index == self.snapshot.index => Ok(None),
@@ -477,7 +477,7 @@ impl LogStore for DiskLog {
             }
             Ok(octets) => {
                 let index = meta.index;
-                self.adopt(meta, octets)?;
+                self.switch_to_snapshot(meta, octets)?;
                 Ok(Some(Ok(index)))
             }
             Err(error) => {
@@ -492,7 +492,7 @@ impl LogStore for DiskLog {
     }
 
     fn seal(&mut self) -> Result<u64, LogError> {
-        self.roll()?;
+        self.rotate_segment()?;
         self.sync()?;
         // A segment may hold entries beyond the last index, which a later leader has overwritten.
         Ok(self
@@ -506,19 +506,19 @@ impl LogStore for DiskLog {
     fn install_snapshot(&mut self, meta: SnapshotMeta, image: TableImage) -> Result<(), LogError> {
         let octets = snapshot_file::write_image(&*self.options.disk, &self.folder, &meta, &image)?;
         self.hard_state.commit = self.hard_state.commit.max(meta.index);
-        self.places = Places::after(&meta);
+        self.places = EntryIndex::after(&meta);
         self.octets_since_snapshot = 0;
-        self.roll()?;
+        self.rotate_segment()?;
         self.void_earlier_entries(meta.index, meta.term)?;
         for sealed in &mut self.sealed {
             sealed.last_index = 0;
         }
-        self.adopt(meta, octets)
+        self.switch_to_snapshot(meta, octets)
     }
 
     fn maintain(&mut self) -> Result<(), LogError> {
         if let Some(active) = &mut self.active {
-            active.settle()?;
+            active.sync_marker()?;
         }
         self.spares.refill()
     }
@@ -536,7 +536,7 @@ impl LogStore for DiskLog {
 }
 
 impl DiskLog {
-    fn abandon_job(&mut self) -> String {
+    fn join_snapshot_thread(&mut self) -> String {
         match self.job.take().map(|job| job.thread.join()) {
             Some(Err(_)) => "the thread that wrote the snapshot panicked".to_owned(),
             _ => String::new(),
@@ -547,6 +547,6 @@ impl DiskLog {
 impl Drop for DiskLog {
     /// Waits for the snapshot thread, so that nothing writes to the directory after it is unlocked.
     fn drop(&mut self) {
-        self.abandon_job();
+        self.join_snapshot_thread();
     }
 }

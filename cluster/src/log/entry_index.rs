@@ -10,7 +10,7 @@ use crate::limits::ENTRY_CACHE_OCTETS;
 
 /// The location of a log entry on disk.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Place {
+pub(super) struct EntryLocation {
     pub(super) term: u64,
     /// Number of the segment.
     pub(super) segment: u64,
@@ -22,16 +22,16 @@ pub(super) struct Place {
 
 /// The locations of all entries after the snapshot, without gaps.
 #[derive(Debug, Default)]
-pub(super) struct Places {
+pub(super) struct EntryIndex {
     /// The log index just before the first stored entry.
     before: u64,
-    places: VecDeque<Place>,
+    places: VecDeque<EntryLocation>,
     /// The newest entries.
     cache: VecDeque<Entry>,
     cache_octets: usize,
 }
 
-impl Places {
+impl EntryIndex {
     pub(super) fn after(snapshot: &SnapshotMeta) -> Self {
         Self {
             before: snapshot.index,
@@ -47,7 +47,7 @@ impl Places {
         self.places.len() as u64
     }
 
-    pub(super) fn get(&self, index: u64) -> Option<&Place> {
+    pub(super) fn get(&self, index: u64) -> Option<&EntryLocation> {
         let position = index.checked_sub(self.before + 1)?;
         self.places.get(usize::try_from(position).ok()?)
     }
@@ -77,7 +77,7 @@ impl Places {
     }
 
     /// Adds the entry after the last one.
-    pub(super) fn push(&mut self, place: Place, entry: Option<Entry>) {
+    pub(super) fn push(&mut self, place: EntryLocation, entry: Option<Entry>) {
         self.places.push_back(place);
         let Some(entry) = entry else {
             return;
@@ -96,13 +96,13 @@ impl Places {
 
 /// Collects entries up to a size limit.
 #[derive(Debug)]
-pub(super) struct Collect {
+pub(super) struct EntryCollector {
     pub(super) entries: Vec<Entry>,
     octets: u64,
     octets_max: u64,
 }
 
-impl Collect {
+impl EntryCollector {
     pub(super) fn new(octets_max: u64) -> Self {
         Self {
             entries: Vec::new(),

@@ -26,7 +26,7 @@ const MAGIC: [u8; 4] = *b"HfR\xa7";
 /// The type of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub(super) enum Kind {
+pub(super) enum RecordKind {
     /// `SegmentStart`, first in each segment.
     Start = 1,
     /// raft's `HardState`.
@@ -41,15 +41,15 @@ pub(super) enum Kind {
     End = 6,
 }
 
-impl Kind {
+impl RecordKind {
     fn from_octet(octet: u8) -> Option<Self> {
-        const ALL: [Kind; 6] = [
-            Kind::Start,
-            Kind::HardState,
-            Kind::Entry,
-            Kind::Meta,
-            Kind::Part,
-            Kind::End,
+        const ALL: [RecordKind; 6] = [
+            RecordKind::Start,
+            RecordKind::HardState,
+            RecordKind::Entry,
+            RecordKind::Meta,
+            RecordKind::Part,
+            RecordKind::End,
         ];
         ALL.into_iter().find(|kind| *kind as u8 == octet)
     }
@@ -58,7 +58,7 @@ impl Kind {
 /// A frame found in a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Frame {
-    pub(super) kind: Kind,
+    pub(super) kind: RecordKind,
     /// The record's byte range in the file.
     pub(super) record: Range<usize>,
     /// Where the next frame begins.
@@ -79,12 +79,12 @@ pub(super) enum NoFrame {
 }
 
 /// Returns the size in bytes of a record with its frame header and padding.
-pub(super) fn framed_octets(record: usize) -> usize {
+pub(super) fn framed_size(record: usize) -> usize {
     (FRAME_HEADER_OCTETS + record).next_multiple_of(ALIGNMENT)
 }
 
 /// Appends a framed record to `buffer`. `file` is the number of the file.
-pub(super) fn write(buffer: &mut Vec<u8>, file: u64, kind: Kind, synced: u64, record: &[u8]) {
+pub(super) fn write(buffer: &mut Vec<u8>, file: u64, kind: RecordKind, synced: u64, record: &[u8]) {
     let start = buffer.len();
     buffer.extend_from_slice(&MAGIC);
     buffer.extend_from_slice(&[0; 4]);
@@ -94,7 +94,7 @@ pub(super) fn write(buffer: &mut Vec<u8>, file: u64, kind: Kind, synced: u64, re
     buffer.extend_from_slice(record);
     let crc = checksum(file, &buffer[start + 8..]);
     buffer[start + 4..start + 8].copy_from_slice(&crc.to_le_bytes());
-    buffer.resize(start + framed_octets(record.len()), 0);
+    buffer.resize(start + framed_size(record.len()), 0);
 }
 
 /// Parses the frame at `offset` in a file's contents. `file` is the number of the file.
@@ -121,7 +121,7 @@ pub(super) fn read(octets: &[u8], offset: usize, file: u64) -> Result<Frame, NoF
     }
     let padding = rest
         .iter()
-        .take(framed_octets(length))
+        .take(framed_size(length))
         .skip(FRAME_HEADER_OCTETS + length);
     if padding.into_iter().any(|octet| *octet != 0) {
         return Err(NoFrame::Broken("the padding is not zero"));
@@ -129,12 +129,12 @@ pub(super) fn read(octets: &[u8], offset: usize, file: u64) -> Result<Frame, NoF
     if rest[12] > FRAME_VERSION {
         return Err(NoFrame::Newer(rest[12]));
     }
-    let kind = Kind::from_octet(rest[13]).ok_or(NoFrame::Broken("unknown record type"))?;
+    let kind = RecordKind::from_octet(rest[13]).ok_or(NoFrame::Broken("unknown record type"))?;
     let record = offset + FRAME_HEADER_OCTETS;
     Ok(Frame {
         kind,
         record: record..record + length,
-        next: offset + framed_octets(length),
+        next: offset + framed_size(length),
         synced: u64::from_le_bytes(rest[16..24].try_into().expect("eight octets")),
     })
 }
@@ -152,12 +152,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_comes_back() {
+    fn record_round_trips() {
         let mut file = Vec::new();
-        write(&mut file, 7, Kind::Entry, 4096, b"abc");
+        write(&mut file, 7, RecordKind::Entry, 4096, b"abc");
         assert_eq!(file.len(), 32);
         let expected = Frame {
-            kind: Kind::Entry,
+            kind: RecordKind::Entry,
             record: 24..27,
             next: 32,
             synced: 4096,
@@ -167,16 +167,16 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_of_another_file_does_not_count() {
+    fn frame_from_another_file_fails_the_checksum() {
         let mut file = Vec::new();
-        write(&mut file, 7, Kind::Entry, 0, b"abc");
+        write(&mut file, 7, RecordKind::Entry, 0, b"abc");
         assert_eq!(read(&file, 0, 8), Err(NoFrame::Broken("the checksum is wrong")));
     }
 
     #[test]
-    fn a_newer_version_is_told_from_damage() {
+    fn newer_version_is_distinguished_from_corruption() {
         let mut file = Vec::new();
-        write(&mut file, 7, Kind::Entry, 0, b"abc");
+        write(&mut file, 7, RecordKind::Entry, 0, b"abc");
         file[12] = FRAME_VERSION + 1;
         let crc = checksum(7, &file[8..27]);
         file[4..8].copy_from_slice(&crc.to_le_bytes());

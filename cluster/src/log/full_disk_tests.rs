@@ -9,7 +9,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tempfile::TempDir;
 
 use super::disk::{Disk, DiskFile, SystemDisk};
-use super::tests::{SEGMENT, append, entry, finish_snapshot, indexes, members, options, segment, table_at};
+use super::tests::{
+    SEGMENT_BYTES, append, entry, finish_snapshot, indexes, members, options, segment, table_at,
+};
 use super::{DiskLog, DiskLogOptions, LogError, LogStore, SnapshotMeta};
 
 /// A disk with a limited number of free bytes.
@@ -110,9 +112,9 @@ impl DiskFile for SmallFile {
 }
 
 #[test]
-fn on_a_full_disk_the_reserve_keeps_the_log_going_and_is_told() {
+fn full_disk_uses_spare_segments_and_reports_it() {
     let folder = TempDir::new().expect("a folder");
-    let free = Arc::new(AtomicU64::new(4 * SEGMENT));
+    let free = Arc::new(AtomicU64::new(4 * SEGMENT_BYTES));
     let disk = Arc::new(SmallDisk {
         free: Arc::clone(&free),
     });
@@ -138,7 +140,7 @@ fn on_a_full_disk_the_reserve_keeps_the_log_going_and_is_told() {
     drop(log);
 
     // After space is freed, the log reopens with all synced entries.
-    free.store(8 * SEGMENT, Ordering::Relaxed);
+    free.store(8 * SEGMENT_BYTES, Ordering::Relaxed);
     let disk = Arc::new(SmallDisk { free });
     let log = DiskLog::open_with(folder.path(), DiskLogOptions { disk, ..options() }).expect("opens");
     assert_eq!(indexes(&log), (1..index).collect::<Vec<_>>());
@@ -146,9 +148,9 @@ fn on_a_full_disk_the_reserve_keeps_the_log_going_and_is_told() {
 }
 
 #[test]
-fn a_snapshot_that_finds_no_room_leaves_the_log_as_it_was() {
+fn snapshot_failure_on_a_full_disk_leaves_the_log_intact() {
     let folder = TempDir::new().expect("a folder");
-    let free = Arc::new(AtomicU64::new(4 * SEGMENT));
+    let free = Arc::new(AtomicU64::new(4 * SEGMENT_BYTES));
     let disk = Arc::new(SmallDisk {
         free: Arc::clone(&free),
     });
@@ -170,7 +172,7 @@ fn a_snapshot_that_finds_no_room_leaves_the_log_as_it_was() {
 #[test]
 fn a_restart_on_a_full_disk_keeps_the_reserve() {
     let folder = TempDir::new().expect("a folder");
-    let free = Arc::new(AtomicU64::new(4 * SEGMENT));
+    let free = Arc::new(AtomicU64::new(4 * SEGMENT_BYTES));
     for _ in 0..3 {
         let disk = Arc::new(SmallDisk {
             free: Arc::clone(&free),

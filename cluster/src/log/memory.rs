@@ -4,7 +4,7 @@ use std::convert::Infallible;
 
 use raft::eraftpb::{ConfState, Entry, HardState};
 
-use super::entry_index::Collect;
+use super::entry_index::EntryCollector;
 use super::error::LogError;
 use super::{LogSizes, LogStore, Recovery, SnapshotMeta};
 use crate::table::{RestoreError, TableImage};
@@ -51,7 +51,7 @@ impl MemoryLog {
         (index.saturating_sub(first) as usize).min(self.entries.len())
     }
 
-    fn keep(&mut self, image: &TableImage) {
+    fn store_image(&mut self, image: &TableImage) {
         self.parts.clear();
         let encoded: Result<(), Infallible> = image.encode(|part| {
             self.parts.push(part.to_vec());
@@ -98,7 +98,7 @@ impl LogStore for MemoryLog {
     }
 
     fn entries(&self, low: u64, high: u64, octets_max: u64) -> Result<Vec<Entry>, LogError> {
-        let mut collect = Collect::new(octets_max);
+        let mut collect = EntryCollector::new(octets_max);
         let range = self.position(low)..self.position(high);
         for entry in &self.entries[range] {
             if !collect.add(entry.clone()) {
@@ -135,7 +135,7 @@ impl LogStore for MemoryLog {
     }
 
     fn begin_snapshot(&mut self, meta: SnapshotMeta, image: TableImage) -> Result<(), LogError> {
-        self.keep(&image);
+        self.store_image(&image);
         self.entries.drain(..self.position(meta.index + 1));
         self.finished = Some(meta.index);
         self.snapshot = meta;
@@ -147,7 +147,7 @@ impl LogStore for MemoryLog {
     }
 
     fn install_snapshot(&mut self, meta: SnapshotMeta, image: TableImage) -> Result<(), LogError> {
-        self.keep(&image);
+        self.store_image(&image);
         self.entries.clear();
         self.hard_state.commit = self.hard_state.commit.max(meta.index);
         self.snapshot = meta;

@@ -10,28 +10,28 @@ use std::sync::Arc;
 use prost::Message;
 use raft::eraftpb::{ConfState, Entry, HardState};
 
-use super::disk_log::{DiskLogOptions, Sealed};
-use super::entry_index::{Place, Places};
+use super::disk_log::{DiskLogOptions, SealedSegment};
+use super::entry_index::{EntryIndex, EntryLocation};
 use super::error::LogError;
-use super::frame::{Frame, Kind};
-use super::segment::{self, Scan, Segment};
+use super::frame::{Frame, RecordKind};
+use super::segment::{self, ScannedSegment, Segment};
 use super::snapshot_file::{self, SnapshotFile};
-use super::spare_segments::Spares;
+use super::spare_segments::SpareSegments;
 use super::{Cut, Recovery, SnapshotMeta};
 use crate::log_records::SegmentStart;
 
 /// The state of the log as read from the data directory.
-pub(super) struct Found {
+pub(super) struct RecoveredLog {
     pub(super) node_id: u64,
     pub(super) first_members: ConfState,
     pub(super) hard_state: HardState,
     pub(super) snapshot: SnapshotMeta,
     pub(super) snapshot_file: Option<SnapshotFile>,
-    pub(super) places: Places,
-    pub(super) sealed: VecDeque<Sealed>,
+    pub(super) places: EntryIndex,
+    pub(super) sealed: VecDeque<SealedSegment>,
     pub(super) active: Option<Segment>,
     pub(super) active_last_index: u64,
-    pub(super) spares: Spares,
+    pub(super) spares: SpareSegments,
     /// Size of the entries after the snapshot, in bytes.
     pub(super) octets: u64,
     pub(super) recovery: Recovery,
@@ -88,7 +88,7 @@ pub(super) fn lock(folder: &Path) -> Result<File, LogError> {
 }
 
 /// Reads the log from the directory. The only log data ever discarded is a torn write after the last sync.
-pub(super) fn recover(folder: &Path, options: &DiskLogOptions) -> Result<Found, LogError> {
+pub(super) fn recover(folder: &Path, options: &DiskLogOptions) -> Result<RecoveredLog, LogError> {
     let disk = &options.disk;
     let names = disk.list(folder).map_err(LogError::io("list", folder))?;
     for name in names.iter().filter(|name| name.ends_with(".tmp")) {
@@ -97,9 +97,9 @@ pub(super) fn recover(folder: &Path, options: &DiskLogOptions) -> Result<Found, 
     }
     let (snapshot_file, snapshot) = newest_snapshot(folder, options, &names)?;
     let (octets, count) = (options.segment_octets, options.spares);
-    let spares = Spares::open(Arc::clone(disk), folder, &names, octets, count)?;
-    let numbers = numbers_of(&names, "segment-");
-    check_numbers(folder, &numbers, snapshot.index)?;
+    let spares = SpareSegments::open(Arc::clone(disk), folder, &names, octets, count)?;
+    let numbers = file_numbers(&names, "segment-");
+    check_no_segment_missing(folder, &numbers, snapshot.index)?;
 
     let mut replay = Replay::new(snapshot);
     let segments = read_segments(folder, options, &numbers, &mut replay)?;
@@ -114,7 +114,7 @@ pub(super) fn recover(folder: &Path, options: &DiskLogOptions) -> Result<Found, 
 
 #[derive(Default)]
 struct Segments {
-    sealed: VecDeque<Sealed>,
+    sealed: VecDeque<SealedSegment>,
     active: Option<Segment>,
     active_last_index: u64,
     cut: Option<Cut>,
@@ -134,7 +134,7 @@ fn read_segments(
         let last_index = replay.segment(&path, number, &scan)?;
         if sealed_end.is_some() {
             let file = Arc::from(file);
-            segments.sealed.push_back(Sealed {
+            segments.sealed.push_back(SealedSegment {
                 number,
                 path,
                 file,
@@ -179,7 +179,7 @@ fn newest_snapshot(
     options: &DiskLogOptions,
     names: &[String],
 ) -> Result<(Option<SnapshotFile>, SnapshotMeta), LogError> {
-    let mut numbers = numbers_of(names, "snapshot-");
+    let mut numbers = file_numbers(names, "snapshot-");
     let Some(number) = numbers.pop() else {
         return Ok((None, SnapshotMeta::default()));
     };
@@ -198,7 +198,7 @@ fn newest_snapshot(
     Ok((Some(file), meta))
 }
 
-fn numbers_of(names: &[String], prefix: &str) -> Vec<u64> {
+fn file_numbers(names: &[String], prefix: &str) -> Vec<u64> {
     let numbers = names
         .iter()
         .filter_map(|name| name.strip_prefix(prefix)?.parse().ok());
@@ -207,7 +207,7 @@ fn numbers_of(names: &[String], prefix: &str) -> Vec<u64> {
     numbers
 }
 
-fn check_numbers(folder: &Path, numbers: &[u64], snapshot: u64) -> Result<(), LogError> {
+fn check_no_segment_missing(folder: &Path, numbers: &[u64], snapshot: u64) -> Result<(), LogError> {
     if numbers.is_empty() && snapshot > 0 {
         return Err(LogError::damaged(
             folder,
@@ -231,7 +231,7 @@ struct Replay {
     first_members: ConfState,
     hard_state: HardState,
     snapshot: SnapshotMeta,
-    places: Places,
+    places: EntryIndex,
     octets: u64,
     /// The first index after a gap in the log. A later overwrite may still close the gap.
     gap: Option<u64>,
@@ -245,7 +245,7 @@ impl Replay {
             node_id: 0,
             first_members: ConfState::default(),
             hard_state: HardState::default(),
-            places: Places::after(&snapshot),
+            places: EntryIndex::after(&snapshot),
             snapshot,
             octets: 0,
             gap: None,
@@ -254,7 +254,7 @@ impl Replay {
     }
 
     /// Replays one segment. Returns the highest log index in it.
-    fn segment(&mut self, path: &Path, number: u64, scan: &Scan) -> Result<u64, LogError> {
+    fn segment(&mut self, path: &Path, number: u64, scan: &ScannedSegment) -> Result<u64, LogError> {
         let mut last_index = 0;
         for frame in &scan.frames {
             let broken = |error: prost::DecodeError| {
@@ -262,14 +262,14 @@ impl Replay {
             };
             let (kind, record) = segment::record(scan, frame);
             match kind {
-                Kind::Start => self.start(record).map_err(broken)?,
-                Kind::HardState => self.hard_state = HardState::decode(record).map_err(broken)?,
-                Kind::Entry => {
+                RecordKind::Start => self.start(record).map_err(broken)?,
+                RecordKind::HardState => self.hard_state = HardState::decode(record).map_err(broken)?,
+                RecordKind::Entry => {
                     let entry = Entry::decode(record).map_err(broken)?;
                     last_index = last_index.max(entry.index);
                     self.entry(&entry, number, frame);
                 }
-                Kind::Meta | Kind::Part | Kind::End => {
+                RecordKind::Meta | RecordKind::Part | RecordKind::End => {
                     let offset = frame.record.start as u64;
                     return Err(LogError::damaged(path, offset, "unexpected record type"));
                 }
@@ -304,7 +304,7 @@ impl Replay {
         self.places.truncate(entry.index);
         let octets = frame.record.len() as u32;
         self.octets += u64::from(octets);
-        let place = Place {
+        let place = EntryLocation {
             term: entry.term,
             segment,
             offset: frame.record.start as u64,
@@ -313,7 +313,7 @@ impl Replay {
         self.places.push(place, None);
     }
 
-    fn finish(mut self, folder: &Path, spares: Spares) -> Result<Found, LogError> {
+    fn finish(mut self, folder: &Path, spares: SpareSegments) -> Result<RecoveredLog, LogError> {
         if self.superseded {
             self.places.truncate(self.snapshot.index + 1);
         } else if let Some(index) = self.gap {
@@ -334,7 +334,7 @@ impl Replay {
             entries: self.places.len(),
             cut: None,
         };
-        Ok(Found {
+        Ok(RecoveredLog {
             node_id: self.node_id,
             first_members: self.first_members,
             hard_state: self.hard_state,

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use super::disk::{Disk, DiskFile};
 use super::error::LogError;
-use super::frame::{self, ALIGNMENT, Frame, Kind, NoFrame};
+use super::frame::{self, ALIGNMENT, Frame, NoFrame, RecordKind};
 use crate::limits::FILE_VERSION;
 
 pub(super) const HEADER_OCTETS: u64 = 4096;
@@ -39,7 +39,7 @@ pub(super) struct Segment {
 
 /// The contents of a segment file, parsed into frames.
 #[derive(Debug)]
-pub(super) struct Scan {
+pub(super) struct ScannedSegment {
     pub(super) octets: Vec<u8>,
     pub(super) frames: Vec<Frame>,
     /// Where the frames end.
@@ -84,7 +84,7 @@ impl Segment {
         file: Box<dyn DiskFile>,
         path: PathBuf,
         number: u64,
-        scan: &Scan,
+        scan: &ScannedSegment,
         capacity: u64,
     ) -> Result<Self, LogError> {
         let size = file.size().map_err(LogError::io("get the size of", &path))?;
@@ -108,11 +108,11 @@ impl Segment {
             marker_pending: false,
         };
         segment.append(&[])?;
-        segment.settle()?;
+        segment.sync_marker()?;
         Ok(segment)
     }
 
-    pub(super) fn room(&self) -> u64 {
+    pub(super) fn free_bytes(&self) -> u64 {
         self.capacity.saturating_sub(self.end)
     }
 
@@ -134,7 +134,7 @@ impl Segment {
     }
 
     /// Syncs the last marker. Needed when no further write would sync it.
-    pub(super) fn settle(&mut self) -> Result<(), LogError> {
+    pub(super) fn sync_marker(&mut self) -> Result<(), LogError> {
         if self.marker_pending {
             self.file.sync().map_err(LogError::io("sync", &self.path))?;
             self.marker_pending = false;
@@ -149,7 +149,7 @@ pub(super) fn scan(
     path: &Path,
     number: u64,
     sealed_end: Option<u64>,
-) -> Result<Scan, LogError> {
+) -> Result<ScannedSegment, LogError> {
     let size = file.size().map_err(LogError::io("get the size of", path))?;
     let mut octets = vec![0; size as usize];
     file.read_at(&mut octets, 0).map_err(LogError::io("read", path))?;
@@ -167,7 +167,7 @@ pub(super) fn scan(
     let position = frames.last().map_or(HEADER_OCTETS as usize, |frame| frame.next);
     let end = position as u64;
     let synced = frames.iter().map(|frame| frame.synced).max().unwrap_or(0);
-    let later = later_synced(&octets, position, number);
+    let later = max_synced_end_after(&octets, position, number);
     let durable = sealed_end.unwrap_or(marker_end).max(synced).max(later);
     let what = match stop {
         NoFrame::Newer(found) => {
@@ -182,7 +182,7 @@ pub(super) fn scan(
         return Err(LogError::damaged(path, end, what));
     }
     let torn = length_without_zeros(octets.get(position..).unwrap_or_default()) as u64;
-    Ok(Scan {
+    Ok(ScannedSegment {
         octets,
         frames,
         end,
@@ -220,7 +220,7 @@ fn frames(octets: &[u8], number: u64) -> (Vec<Frame>, NoFrame) {
 
 /// Returns the highest `synced end` among the valid frames after a broken one. This distinguishes a torn
 /// write, whose frames were all written together, from corruption of synced data.
-fn later_synced(octets: &[u8], position: usize, number: u64) -> u64 {
+fn max_synced_end_after(octets: &[u8], position: usize, number: u64) -> u64 {
     // A frame starts with its magic number, so none starts among the final zeros.
     (position.next_multiple_of(ALIGNMENT)..length_without_zeros(octets))
         .step_by(ALIGNMENT)
@@ -306,6 +306,6 @@ fn u64_at(octets: &[u8], offset: usize) -> u64 {
 }
 
 /// Returns the type and the bytes of a frame's record.
-pub(super) fn record<'a>(scan: &'a Scan, frame: &Frame) -> (Kind, &'a [u8]) {
+pub(super) fn record<'a>(scan: &'a ScannedSegment, frame: &Frame) -> (RecordKind, &'a [u8]) {
     (frame.kind, &scan.octets[frame.record.clone()])
 }

@@ -19,7 +19,7 @@ use super::{LogSizes, LogStore, MemoryLog, Recovery, SnapshotMeta};
 use crate::table::{RestoreError, TableImage};
 
 #[derive(Clone, Debug)]
-enum Write {
+enum PendingWrite {
     Members(ConfState),
     HardState(HardState),
     Append(Vec<Entry>),
@@ -30,9 +30,9 @@ enum Write {
 }
 
 #[derive(Debug, Default)]
-struct Platters {
+struct DiskState {
     durable: MemoryLog,
-    writes: VecDeque<Write>,
+    writes: VecDeque<PendingWrite>,
     snapshot_entries: usize,
     turn: Duration,
     taken: Duration,
@@ -43,7 +43,7 @@ struct Platters {
 /// A node's disk. It outlives the node's processes.
 #[derive(Clone, Debug, Default)]
 pub struct SimulatedDisk {
-    platters: Arc<Mutex<Platters>>,
+    platters: Arc<Mutex<DiskState>>,
 }
 
 impl SimulatedDisk {
@@ -51,20 +51,20 @@ impl SimulatedDisk {
     pub fn new(snapshot_entries: usize) -> Self {
         let disk = Self::default();
         {
-            let mut platters = disk.platters();
+            let mut platters = disk.lock_state();
             platters.durable = MemoryLog::with_snapshots(snapshot_entries);
             platters.snapshot_entries = snapshot_entries;
         }
         disk
     }
 
-    fn platters(&self) -> MutexGuard<'_, Platters> {
+    fn lock_state(&self) -> MutexGuard<'_, DiskState> {
         self.platters.lock().expect("nothing panics with the disk locked")
     }
 
     /// Opens the log as a newly started process would.
     pub fn open(&self) -> SimulatedLog {
-        let mut platters = self.platters();
+        let mut platters = self.lock_state();
         platters.write_all();
         let mut written = platters.durable.clone();
         drop(platters);
@@ -77,30 +77,30 @@ impl SimulatedDisk {
 
     /// Sets the duration of each later sync.
     pub fn set_sync_time(&self, sync_time: Duration) {
-        self.platters().sync_time = sync_time;
+        self.lock_state().sync_time = sync_time;
     }
 
     /// Makes syncs report success without syncing. The simulation must detect this planted bug.
     pub fn lie(&self) {
-        self.platters().lies = true;
+        self.lock_state().lies = true;
     }
 
     /// Starts a simulation step of the node at `now`.
     pub fn begin_turn(&self, now: Duration) {
-        let mut platters = self.platters();
+        let mut platters = self.lock_state();
         (platters.turn, platters.taken) = (now, Duration::ZERO);
-        platters.settle(now);
+        platters.complete_syncs(now);
     }
 
     /// Returns the total duration of the syncs in the current step.
     pub fn taken(&self) -> Duration {
-        self.platters().taken
+        self.lock_state().taken
     }
 
     /// Returns whether an entry is durable at `now`, in the log or in a snapshot.
     pub fn holds(&self, now: Duration, index: u64) -> bool {
-        let mut platters = self.platters();
-        platters.settle(now);
+        let mut platters = self.lock_state();
+        platters.complete_syncs(now);
         platters.durable.last_index() >= index
     }
 
@@ -108,13 +108,13 @@ impl SimulatedDisk {
     /// the length of that prefix: it is called with the number of pending writes, and then with the number of
     /// entries in the torn append.
     pub fn lose_power(&self, now: Duration, mut chance: impl FnMut(usize) -> usize) {
-        let mut platters = self.platters();
-        platters.settle(now);
+        let mut platters = self.lock_state();
+        platters.complete_syncs(now);
         let kept = chance(platters.writes.len());
         for _ in 0..kept {
             platters.write_next();
         }
-        if let Some(Write::Append(entries)) = platters.writes.pop_front() {
+        if let Some(PendingWrite::Append(entries)) = platters.writes.pop_front() {
             let whole = chance(entries.len());
             // Appending to a `MemoryLog` cannot fail.
             let _ = platters.durable.append(&entries[..whole]);
@@ -123,10 +123,10 @@ impl SimulatedDisk {
     }
 }
 
-impl Platters {
+impl DiskState {
     /// Completes the syncs that have finished by `now`.
-    fn settle(&mut self, now: Duration) {
-        let over = |write: &Write| matches!(write, Write::Synced(at) if *at <= now);
+    fn complete_syncs(&mut self, now: Duration) {
+        let over = |write: &PendingWrite| matches!(write, PendingWrite::Synced(at) if *at <= now);
         let count = self.writes.iter().rposition(over).map_or(0, |last| last + 1);
         for _ in 0..count {
             self.write_next();
@@ -141,12 +141,12 @@ impl Platters {
 
     fn write_next(&mut self) {
         let written = match self.writes.pop_front() {
-            Some(Write::Members(members)) => self.durable.bootstrap(0, &members),
-            Some(Write::HardState(state)) => self.durable.set_hard_state(&state),
-            Some(Write::Append(entries)) => self.durable.append(&entries),
-            Some(Write::Snapshot(meta, image)) => self.durable.begin_snapshot(meta, *image),
-            Some(Write::Install(meta, image)) => self.durable.install_snapshot(meta, *image),
-            Some(Write::Synced(_)) | None => Ok(()),
+            Some(PendingWrite::Members(members)) => self.durable.bootstrap(0, &members),
+            Some(PendingWrite::HardState(state)) => self.durable.set_hard_state(&state),
+            Some(PendingWrite::Append(entries)) => self.durable.append(&entries),
+            Some(PendingWrite::Snapshot(meta, image)) => self.durable.begin_snapshot(meta, *image),
+            Some(PendingWrite::Install(meta, image)) => self.durable.install_snapshot(meta, *image),
+            Some(PendingWrite::Synced(_)) | None => Ok(()),
         };
         written.expect("memory takes every write");
     }
@@ -154,7 +154,8 @@ impl Platters {
     fn sync(&mut self) {
         if !self.lies {
             self.taken += self.sync_time;
-            self.writes.push_back(Write::Synced(self.turn + self.taken));
+            self.writes
+                .push_back(PendingWrite::Synced(self.turn + self.taken));
         }
     }
 }
@@ -167,15 +168,15 @@ pub struct SimulatedLog {
 }
 
 impl SimulatedLog {
-    fn write(&mut self, write: Write) {
-        self.disk.platters().writes.push_back(write);
+    fn write(&mut self, write: PendingWrite) {
+        self.disk.lock_state().writes.push_back(write);
     }
 }
 
 impl LogStore for SimulatedLog {
     fn bootstrap(&mut self, node_id: u64, members: &ConfState) -> Result<(), LogError> {
-        self.write(Write::Members(members.clone()));
-        self.disk.platters().sync();
+        self.write(PendingWrite::Members(members.clone()));
+        self.disk.lock_state().sync();
         self.written.bootstrap(node_id, members)
     }
 
@@ -205,18 +206,18 @@ impl LogStore for SimulatedLog {
 
     fn append(&mut self, entries: &[Entry]) -> Result<(), LogError> {
         if !entries.is_empty() {
-            self.write(Write::Append(entries.to_vec()));
+            self.write(PendingWrite::Append(entries.to_vec()));
         }
         self.written.append(entries)
     }
 
     fn set_hard_state(&mut self, hard_state: &HardState) -> Result<(), LogError> {
-        self.write(Write::HardState(*hard_state));
+        self.write(PendingWrite::HardState(*hard_state));
         self.written.set_hard_state(hard_state)
     }
 
     fn sync(&mut self) -> Result<(), LogError> {
-        self.disk.platters().sync();
+        self.disk.lock_state().sync();
         Ok(())
     }
 
@@ -229,7 +230,7 @@ impl LogStore for SimulatedLog {
     }
 
     fn begin_snapshot(&mut self, meta: SnapshotMeta, image: TableImage) -> Result<(), LogError> {
-        self.write(Write::Snapshot(meta.clone(), Box::new(image.clone())));
+        self.write(PendingWrite::Snapshot(meta.clone(), Box::new(image.clone())));
         self.written.begin_snapshot(meta, image)
     }
 
@@ -238,8 +239,8 @@ impl LogStore for SimulatedLog {
     }
 
     fn install_snapshot(&mut self, meta: SnapshotMeta, image: TableImage) -> Result<(), LogError> {
-        self.write(Write::Install(meta.clone(), Box::new(image.clone())));
-        self.disk.platters().sync();
+        self.write(PendingWrite::Install(meta.clone(), Box::new(image.clone())));
+        self.disk.lock_state().sync();
         self.written.install_snapshot(meta, image)
     }
 
@@ -284,12 +285,12 @@ mod tests {
     }
 
     #[test]
-    fn a_process_that_dies_loses_nothing_that_it_wrote() {
+    fn process_crash_loses_no_writes() {
         assert_eq!(disk().open().last_index(), 3);
     }
 
     #[test]
-    fn power_loss_leaves_what_was_synced_by_then() {
+    fn power_loss_keeps_synced_entries() {
         let disk = disk();
         assert!(!disk.holds(SYNC / 2, 1), "the sync is under way");
         assert!(disk.holds(SYNC, 1) && !disk.holds(SYNC, 2));
@@ -298,14 +299,14 @@ mod tests {
     }
 
     #[test]
-    fn some_of_the_rest_may_have_been_written() {
+    fn power_loss_may_keep_some_unsynced_entries() {
         let disk = disk();
         disk.lose_power(SYNC, |most| most / 2);
         assert_eq!(disk.open().last_index(), 2);
     }
 
     #[test]
-    fn a_disk_that_lies_loses_everything() {
+    fn disk_that_ignores_syncs_loses_everything() {
         let disk = SimulatedDisk::new(1000);
         disk.lie();
         let mut log = disk.open();

@@ -13,7 +13,7 @@ use raft::eraftpb::ConfState;
 use super::SnapshotMeta;
 use super::disk::{Disk, DiskFile};
 use super::error::LogError;
-use super::frame::{self, Kind, NoFrame};
+use super::frame::{self, NoFrame, RecordKind};
 use crate::limits::{FILE_VERSION, RECORD_OCTETS_MAX};
 use crate::log_records as records;
 use crate::table::{RestoreError, TableImage};
@@ -21,7 +21,7 @@ use crate::table::{RestoreError, TableImage};
 const MAGIC: [u8; 8] = *b"HOLDFSNP";
 const HEADER_OCTETS: usize = 16;
 /// Bytes to buffer before each write.
-const BUFFER_OCTETS: usize = 1024 * 1024;
+const WRITE_BUFFER_BYTES: usize = 1024 * 1024;
 
 /// Returns the final path of the snapshot with this index.
 pub(super) fn path(folder: &Path, index: u64) -> PathBuf {
@@ -37,7 +37,7 @@ pub(super) fn write_image(
     image: &TableImage,
 ) -> Result<u64, LogError> {
     let mut writer = Writer::create(disk, folder, meta)?;
-    image.encode(|part| writer.record(Kind::Part, part))?;
+    image.encode(|part| writer.record(RecordKind::Part, part))?;
     writer.finish()
 }
 
@@ -66,7 +66,7 @@ impl<'a> Writer<'a> {
         let file = disk
             .create(&temporary, 0)
             .map_err(LogError::io("create", &temporary))?;
-        let mut buffer = Vec::with_capacity(BUFFER_OCTETS * 2);
+        let mut buffer = Vec::with_capacity(WRITE_BUFFER_BYTES * 2);
         buffer.extend_from_slice(&MAGIC);
         buffer.extend_from_slice(&FILE_VERSION.to_le_bytes());
         let crc = crc32c::crc32c(&buffer);
@@ -89,18 +89,24 @@ impl<'a> Writer<'a> {
             term: meta.term,
             members: meta.members.encode_to_vec(),
         };
-        frame::write(&mut writer.buffer, number, Kind::Meta, 0, &record.encode_to_vec());
+        frame::write(
+            &mut writer.buffer,
+            number,
+            RecordKind::Meta,
+            0,
+            &record.encode_to_vec(),
+        );
         Ok(writer)
     }
 
-    fn record(&mut self, kind: Kind, record: &[u8]) -> Result<(), LogError> {
+    fn record(&mut self, kind: RecordKind, record: &[u8]) -> Result<(), LogError> {
         if record.len() > RECORD_OCTETS_MAX {
             return Err(LogError::RecordTooLarge { octets: record.len() });
         }
         frame::write(&mut self.buffer, self.number, kind, 0, record);
         self.end.parts += 1;
         self.end.octets += record.len() as u64;
-        if self.buffer.len() >= BUFFER_OCTETS {
+        if self.buffer.len() >= WRITE_BUFFER_BYTES {
             self.flush()?;
             // A single sync at the end would keep the log's syncs waiting for the whole snapshot.
             self.file.sync().map_err(LogError::io("sync", &self.temporary))?;
@@ -120,7 +126,7 @@ impl<'a> Writer<'a> {
         frame::write(
             &mut self.buffer,
             self.number,
-            Kind::End,
+            RecordKind::End,
             0,
             &self.end.encode_to_vec(),
         );
@@ -155,18 +161,19 @@ impl SnapshotFile {
         let mut found = records::SnapshotEnd::default();
         let mut meta = None;
         loop {
-            let frame =
-                frame::read(&octets, position, self.number).map_err(|stop| self.broken(position, stop))?;
+            let frame = frame::read(&octets, position, self.number)
+                .map_err(|stop| self.frame_error(position, stop))?;
             let record = &octets[frame.record.clone()];
             match (frame.kind, &meta) {
-                (Kind::Meta, None) => meta = Some(self.meta(record)?),
-                (Kind::Part, Some(_)) => {
+                (RecordKind::Meta, None) => meta = Some(self.meta(record)?),
+                (RecordKind::Part, Some(_)) => {
                     found.parts += 1;
                     found.octets += record.len() as u64;
                     part(record).map_err(|error| LogError::from_restore(&self.path, error))?;
                 }
-                (Kind::End, Some(_)) => {
-                    let end = records::SnapshotEnd::decode(record).map_err(|error| self.decode(error))?;
+                (RecordKind::End, Some(_)) => {
+                    let end =
+                        records::SnapshotEnd::decode(record).map_err(|error| self.decode_error(error))?;
                     return match (end == found, meta) {
                         (true, Some(meta)) => Ok(meta),
                         _ => Err(LogError::damaged(
@@ -212,8 +219,8 @@ impl SnapshotFile {
     }
 
     fn meta(&self, record: &[u8]) -> Result<SnapshotMeta, LogError> {
-        let meta = records::SnapshotMeta::decode(record).map_err(|error| self.decode(error))?;
-        let members = ConfState::decode(meta.members.as_slice()).map_err(|error| self.decode(error))?;
+        let meta = records::SnapshotMeta::decode(record).map_err(|error| self.decode_error(error))?;
+        let members = ConfState::decode(meta.members.as_slice()).map_err(|error| self.decode_error(error))?;
         Ok(SnapshotMeta {
             index: meta.index,
             term: meta.term,
@@ -221,7 +228,7 @@ impl SnapshotFile {
         })
     }
 
-    fn broken(&self, position: usize, stop: NoFrame) -> LogError {
+    fn frame_error(&self, position: usize, stop: NoFrame) -> LogError {
         match stop {
             NoFrame::Empty => LogError::damaged(&self.path, position as u64, "the file is truncated"),
             NoFrame::Broken(what) => LogError::damaged(&self.path, position as u64, what),
@@ -233,7 +240,7 @@ impl SnapshotFile {
         }
     }
 
-    fn decode(&self, error: prost::DecodeError) -> LogError {
+    fn decode_error(&self, error: prost::DecodeError) -> LogError {
         LogError::damaged(&self.path, 0, error.to_string())
     }
 }

@@ -11,7 +11,7 @@ use super::disk::Disk;
 use super::error::LogError;
 
 #[derive(Debug)]
-pub(super) struct Spares {
+pub(super) struct SpareSegments {
     disk: Arc<dyn Disk>,
     folder: PathBuf,
     /// Size of each spare in bytes.
@@ -23,7 +23,7 @@ pub(super) struct Spares {
     starved: bool,
 }
 
-impl Spares {
+impl SpareSegments {
     /// Reuses the spares of an earlier process, because the disk may be full by now, and creates the missing
     /// ones. Spares that are incomplete or have another size are deleted. A partly written header is
     /// overwritten when the spare becomes a segment.
@@ -46,7 +46,7 @@ impl Spares {
         for name in names {
             if let Some(number) = name.strip_prefix("spare-") {
                 spares.next = spares.next.max(number.parse().unwrap_or(0));
-                spares.adopt(folder.join(name))?;
+                spares.reuse_or_remove(folder.join(name))?;
             }
         }
         for _ in spares.files.len()..target {
@@ -55,7 +55,7 @@ impl Spares {
         Ok(spares)
     }
 
-    fn adopt(&mut self, path: PathBuf) -> Result<(), LogError> {
+    fn reuse_or_remove(&mut self, path: PathBuf) -> Result<(), LogError> {
         let size = self.disk.open(&path).and_then(|file| file.size());
         let size = size.map_err(LogError::io("get the size of", &path))?;
         if size == self.octets && self.files.len() < self.target {
@@ -71,7 +71,7 @@ impl Spares {
             self.starved = false;
             return Ok(());
         }
-        match self.make() {
+        match self.create_spare() {
             Ok(path) => {
                 self.files.push(path);
                 self.starved = false;
@@ -89,7 +89,7 @@ impl Spares {
     pub(super) fn take(&mut self) -> Result<PathBuf, LogError> {
         match self.files.pop() {
             Some(path) => Ok(path),
-            None => self.make(),
+            None => self.create_spare(),
         }
     }
 
@@ -97,7 +97,7 @@ impl Spares {
         self.starved && self.files.len() < self.target
     }
 
-    fn make(&mut self) -> Result<PathBuf, LogError> {
+    fn create_spare(&mut self) -> Result<PathBuf, LogError> {
         self.next += 1;
         let path = self.folder.join(format!("spare-{}", self.next));
         match self.disk.create(&path, self.octets) {

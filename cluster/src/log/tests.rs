@@ -10,11 +10,11 @@ use tempfile::TempDir;
 use super::{DiskLog, DiskLogOptions, LogError, LogStore, SnapshotMeta};
 use crate::table::Table;
 
-pub(super) const SEGMENT: u64 = 16 * 1024;
+pub(super) const SEGMENT_BYTES: u64 = 16 * 1024;
 
 pub(super) fn options() -> DiskLogOptions {
     DiskLogOptions {
-        segment_octets: SEGMENT,
+        segment_octets: SEGMENT_BYTES,
         spares: 2,
         snapshot_octets_min: 8 * 1024,
         ..Default::default()
@@ -32,7 +32,7 @@ fn open(folder: &Path) -> Result<DiskLog, LogError> {
     DiskLog::open_with(folder, options())
 }
 
-fn fresh(folder: &Path) -> DiskLog {
+fn bootstrapped_log(folder: &Path) -> DiskLog {
     let mut log = open(folder).expect("opens");
     log.bootstrap(1, &members()).expect("bootstraps");
     log
@@ -82,7 +82,7 @@ fn end_of(path: &Path) -> u64 {
         .map_or(0, |last| last as u64 + 1)
 }
 
-fn flip(path: &Path, offset: u64) {
+fn flip_bit(path: &Path, offset: u64) {
     let file = fs::OpenOptions::new()
         .read(true)
         .write(true)
@@ -94,9 +94,9 @@ fn flip(path: &Path, offset: u64) {
 }
 
 #[test]
-fn what_was_synced_is_there_after_reopening() {
+fn synced_data_survives_reopening() {
     let folder = TempDir::new().expect("a folder");
-    let mut log = fresh(folder.path());
+    let mut log = bootstrapped_log(folder.path());
     append(&mut log, 1..=5);
     log.set_hard_state(&HardState {
         term: 1,
@@ -123,9 +123,9 @@ fn what_was_synced_is_there_after_reopening() {
 }
 
 #[test]
-fn an_overlapping_append_replaces_the_tail_for_good() {
+fn overlapping_append_durably_replaces_the_tail() {
     let folder = TempDir::new().expect("a folder");
-    let mut log = fresh(folder.path());
+    let mut log = bootstrapped_log(folder.path());
     append(&mut log, 1..=5);
     log.append(&[entry(3, 2)]).expect("appends");
     log.sync().expect("syncs");
@@ -137,9 +137,9 @@ fn an_overlapping_append_replaces_the_tail_for_good() {
 }
 
 #[test]
-fn the_log_goes_on_over_many_segments() {
+fn log_spans_multiple_segments() {
     let folder = TempDir::new().expect("a folder");
-    let mut log = fresh(folder.path());
+    let mut log = bootstrapped_log(folder.path());
     append(&mut log, 1..=1_000);
     drop(log);
     let log = open(folder.path()).expect("opens");
@@ -150,9 +150,9 @@ fn the_log_goes_on_over_many_segments() {
 /// Tears the last, unsynced write at every byte. The synced entries survive, and the torn write is discarded
 /// and reported.
 #[test]
-fn a_write_cut_short_anywhere_loses_nothing_synced() {
+fn torn_write_at_any_offset_loses_no_synced_data() {
     let folder = TempDir::new().expect("a folder");
-    let mut log = fresh(folder.path());
+    let mut log = bootstrapped_log(folder.path());
     append(&mut log, 1..=3);
     drop(log);
     // Entry 4's frame is appended to a copy from before that entry, so the sync marker does not cover it.
@@ -187,9 +187,9 @@ fn a_write_cut_short_anywhere_loses_nothing_synced() {
 }
 
 #[test]
-fn a_torn_write_whose_later_frame_is_whole_is_cut_entirely() {
+fn torn_write_is_discarded_even_if_a_later_frame_is_intact() {
     let folder = TempDir::new().expect("a folder");
-    let mut log = fresh(folder.path());
+    let mut log = bootstrapped_log(folder.path());
     append(&mut log, 1..=3);
     drop(log);
     let before = copy(folder.path());
@@ -203,7 +203,7 @@ fn a_torn_write_whose_later_frame_is_whole_is_cut_entirely() {
     let file = fs::OpenOptions::new().write(true).open(&path).expect("opens");
     file.write_all_at(&after[start as usize..], start)
         .expect("writes");
-    flip(&path, start + 30);
+    flip_bit(&path, start + 30);
 
     let mut log = open(before.path()).expect("opens");
     assert_eq!(indexes(&log), [1, 2, 3]);
@@ -220,12 +220,12 @@ fn a_torn_write_whose_later_frame_is_whole_is_cut_entirely() {
 #[test]
 fn a_flipped_bit_below_the_synced_end_is_refused() {
     let folder = TempDir::new().expect("a folder");
-    let mut log = fresh(folder.path());
+    let mut log = bootstrapped_log(folder.path());
     append(&mut log, 1..=3);
     drop(log);
     let active = segment(folder.path(), 1);
     for offset in 4096..end_of(&active) {
-        flip(&active, offset);
+        flip_bit(&active, offset);
         match open(folder.path()) {
             Err(LogError::Damaged { path, offset: at, .. }) => {
                 assert_eq!(path, active);
@@ -233,21 +233,21 @@ fn a_flipped_bit_below_the_synced_end_is_refused() {
             }
             other => panic!("octet {offset}: {other:?}"),
         }
-        flip(&active, offset);
+        flip_bit(&active, offset);
     }
     assert_eq!(indexes(&open(folder.path()).expect("whole again")), [1, 2, 3]);
 }
 
 #[test]
-fn damage_in_a_sealed_segment_is_refused_and_so_is_its_absence() {
+fn corrupt_or_missing_sealed_segment_is_refused() {
     let folder = TempDir::new().expect("a folder");
-    let mut log = fresh(folder.path());
+    let mut log = bootstrapped_log(folder.path());
     append(&mut log, 1..=600);
     drop(log);
     assert!(segment(folder.path(), 3).exists());
-    flip(&segment(folder.path(), 1), 9_000);
+    flip_bit(&segment(folder.path(), 1), 9_000);
     assert!(matches!(open(folder.path()), Err(LogError::Damaged { .. })));
-    flip(&segment(folder.path(), 1), 9_000);
+    flip_bit(&segment(folder.path(), 1), 9_000);
     for missing in [1, 2] {
         let folder = copy(folder.path());
         fs::remove_file(segment(folder.path(), missing)).expect("removes");
@@ -267,9 +267,9 @@ fn damage_in_a_sealed_segment_is_refused_and_so_is_its_absence() {
 }
 
 #[test]
-fn a_newer_version_is_refused_as_such() {
+fn newer_file_version_is_reported() {
     let folder = TempDir::new().expect("a folder");
-    drop(fresh(folder.path()));
+    drop(bootstrapped_log(folder.path()));
     let file = fs::OpenOptions::new()
         .write(true)
         .open(segment(folder.path(), 1))
@@ -283,9 +283,9 @@ fn a_newer_version_is_refused_as_such() {
 }
 
 #[test]
-fn a_folder_has_one_process_and_one_node() {
+fn directory_rejects_a_second_process_or_another_node() {
     let folder = TempDir::new().expect("a folder");
-    let log = fresh(folder.path());
+    let log = bootstrapped_log(folder.path());
     match open(folder.path()) {
         Err(LogError::Locked { pid, .. }) => assert_eq!(pid, std::process::id().to_string()),
         other => panic!("{other:?}"),
@@ -304,7 +304,7 @@ fn a_folder_has_one_process_and_one_node() {
 }
 
 #[test]
-fn a_folder_that_cannot_be_made_is_told_so() {
+fn uncreatable_directory_is_reported_as_not_writable() {
     let folder = TempDir::new().expect("a folder");
     let file = folder.path().join("file");
     fs::write(&file, b"").expect("writes");
@@ -328,9 +328,9 @@ pub(super) fn table_at(index: u64) -> Table {
 }
 
 #[test]
-fn a_snapshot_takes_the_place_of_the_log_before_it() {
+fn snapshot_replaces_the_entries_it_covers() {
     let folder = TempDir::new().expect("a folder");
-    let mut log = fresh(folder.path());
+    let mut log = bootstrapped_log(folder.path());
     append(&mut log, 1..=600);
     assert!(log.wants_snapshot());
     let meta = SnapshotMeta {
@@ -360,9 +360,9 @@ fn a_snapshot_takes_the_place_of_the_log_before_it() {
 }
 
 #[test]
-fn a_snapshot_half_written_is_forgotten_and_a_damaged_one_refused() {
+fn partial_snapshot_is_ignored_and_corrupt_one_refused() {
     let folder = TempDir::new().expect("a folder");
-    let mut log = fresh(folder.path());
+    let mut log = bootstrapped_log(folder.path());
     append(&mut log, 1..=10);
     fs::write(folder.path().join("snapshot-00000000000000000009.tmp"), b"half").expect("writes");
     drop(log);
@@ -378,11 +378,11 @@ fn a_snapshot_half_written_is_forgotten_and_a_damaged_one_refused() {
     drop(log);
     let path = super::snapshot_file::path(folder.path(), 9);
     for offset in 0..fs::metadata(&path).expect("there").len() {
-        flip(&path, offset);
+        flip_bit(&path, offset);
         let error = open(folder.path()).expect_err("is damaged");
         let known = matches!(error, LogError::Damaged { .. } | LogError::NewerVersion { .. });
         assert!(known, "octet {offset}: {error}");
-        flip(&path, offset);
+        flip_bit(&path, offset);
     }
     assert_eq!(open(folder.path()).expect("whole again").snapshot().index, 9);
 }
@@ -390,7 +390,7 @@ fn a_snapshot_half_written_is_forgotten_and_a_damaged_one_refused() {
 #[test]
 fn a_snapshot_from_the_leader_replaces_everything() {
     let folder = TempDir::new().expect("a folder");
-    let mut log = fresh(folder.path());
+    let mut log = bootstrapped_log(folder.path());
     append(&mut log, 1..=10);
     let meta = SnapshotMeta {
         index: 1_000,
@@ -410,7 +410,7 @@ fn a_snapshot_from_the_leader_replaces_everything() {
 #[test]
 fn entries_after_an_interrupted_snapshot_installation_survive_a_restart() {
     let directory = TempDir::new().expect("a directory");
-    let mut log = fresh(directory.path());
+    let mut log = bootstrapped_log(directory.path());
     append(&mut log, 1..=10);
     let crashed = copy(directory.path());
     let meta = SnapshotMeta {
@@ -435,9 +435,9 @@ fn entries_after_an_interrupted_snapshot_installation_survive_a_restart() {
 /// Copies the directory while the log is open, to simulate a process killed without flushing or closing
 /// anything.
 #[test]
-fn a_killed_process_leaves_all_it_synced() {
+fn synced_entries_survive_a_process_kill() {
     let folder = TempDir::new().expect("a folder");
-    let mut log = fresh(folder.path());
+    let mut log = bootstrapped_log(folder.path());
     for index in 1..=400 {
         log.append(&[entry(index, 1)]).expect("appends");
         if index % 3 == 0 {

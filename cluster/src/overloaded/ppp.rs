@@ -168,8 +168,10 @@ impl PppRow {
     }
 
     pub(crate) fn shrink_protocols(&mut self) {
-        self.ncps.iter_mut().for_each(|ncp| crate::ids::fit(&mut ncp.dns));
-        crate::ids::fit(&mut self.ncps);
+        self.ncps
+            .iter_mut()
+            .for_each(|ncp| crate::ids::reallocate_exact(&mut ncp.dns));
+        crate::ids::reallocate_exact(&mut self.ncps);
     }
 
     fn open_as(&mut self, protocol: u32, at: Opened) {

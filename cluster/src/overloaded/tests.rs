@@ -6,7 +6,7 @@ use crate::records::{LineAttribute, NcpRow, PppRow, SessionRow, TunnelRow};
 use crate::testing::{address, open, tunnel_row};
 
 #[test]
-fn the_ipsec_mode_and_the_port_are_in_the_upper_halves() {
+fn ipsec_mode_and_port_use_the_upper_16_bits() {
     let mut row = tunnel_row(1);
     for (mode, stored) in [
         (Some(IpsecMode::Transport), 0x1_0100),
@@ -23,13 +23,13 @@ fn the_ipsec_mode_and_the_port_are_in_the_upper_halves() {
     let mut update = TunnelUpdate::default();
     update.set_window_and_port(16, Some(0x1234));
     row.dialled = true;
-    row.take_answer(&update).expect("it has no encoded part");
+    row.apply_sccrp_fields(&update).expect("it has no encoded part");
     assert_eq!((row.peer_window, row.receive_window()), (0x1234_0010, 16));
     assert_eq!(row.peer_address().map(|peer| peer.port()), Some(0x1234));
 }
 
 #[test]
-fn the_initiator_tells_a_hash_from_an_endpoint() {
+fn initiator_decides_whether_sccrq_hash_holds_an_endpoint() {
     let mut row = tunnel_row(1);
     let hash = u64::from_be_bytes(*b"lns:1701");
     row.set_request_hash(hash);
@@ -42,7 +42,7 @@ fn the_initiator_tells_a_hash_from_an_endpoint() {
 }
 
 #[test]
-fn marks_are_not_network_protocols() {
+fn marker_entries_are_not_network_protocols() {
     let mut ppp = PppRow::default();
     assert_eq!(ppp.opened(), None);
     ppp.open_as_ethernet(Opened::default());
@@ -68,7 +68,7 @@ fn marks_are_not_network_protocols() {
 }
 
 #[test]
-fn an_invalid_value_in_a_tunnel_row_is_named() {
+fn check_encoding_names_the_invalid_tunnel_field() {
     let control = |bytes: &[u8]| TunnelRow {
         expected_response: bytes.to_vec(),
         ..tunnel_row(1)
@@ -98,7 +98,7 @@ fn an_invalid_value_in_a_tunnel_row_is_named() {
 }
 
 #[test]
-fn an_invalid_value_in_a_session_row_is_named() {
+fn check_encoding_names_the_invalid_session_field() {
     let valid = open(1, "alice", address(1));
     assert_eq!(valid.check_encoding(), Ok(()));
     let line = |number, value: &[u8]| SessionRow {

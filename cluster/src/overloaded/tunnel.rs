@@ -140,7 +140,7 @@ impl TunnelRow {
     }
 
     /// Applies the part of an update that comes from the peer's SCCRP.
-    pub(crate) fn take_answer(&mut self, update: &TunnelUpdate) -> Result<(), prost::DecodeError> {
+    pub(crate) fn apply_sccrp_fields(&mut self, update: &TunnelUpdate) -> Result<(), prost::DecodeError> {
         self.peer_window = update.peer_window.unwrap_or(self.peer_window);
         if self.initiator() == Initiator::Peer {
             return Ok(());

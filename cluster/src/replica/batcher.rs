@@ -40,11 +40,11 @@ pub enum ProposeError {
 
 /// The queue of commands waiting to be proposed. `T` identifies the receiver of each result.
 #[derive(Debug)]
-pub struct Batcher<T>(Queue<T>);
+pub struct Batcher<T>(CommandQueue<T>);
 
 impl<T> Default for Batcher<T> {
     fn default() -> Self {
-        Self(Queue::default())
+        Self(CommandQueue::default())
     }
 }
 
@@ -80,8 +80,8 @@ impl<T> Batcher<T> {
 
 /// A [`Batcher`] for commands of any table version.
 #[derive(Debug)]
-pub(super) struct Queue<T> {
-    waiting: VecDeque<(T, ExtendedCommand, Size)>,
+pub(super) struct CommandQueue<T> {
+    waiting: VecDeque<(T, ExtendedCommand, CommandCost)>,
     octets: usize,
     weight: usize,
     /// The queued tunnel changes, each with whether it is in the urgent part of the queue ([`Self::ahead`]).
@@ -93,7 +93,7 @@ pub(super) struct Queue<T> {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Size {
+struct CommandCost {
     octets: usize,
     /// The cost of applying the command. An ordinary command has weight 1.
     weight: usize,
@@ -109,7 +109,7 @@ enum ChangeKey {
 /// Updating this many accounting records is about as much work as one ordinary command.
 const RECORDS_PER_WEIGHT: usize = 16;
 
-impl<T> Default for Queue<T> {
+impl<T> Default for CommandQueue<T> {
     fn default() -> Self {
         Self {
             waiting: VecDeque::new(),
@@ -122,7 +122,7 @@ impl<T> Default for Queue<T> {
     }
 }
 
-impl<T> Queue<T> {
+impl<T> CommandQueue<T> {
     /// Queues a command. An urgent command may overtake others.
     pub(super) fn push(&mut self, token: T, command: ExtendedCommand) -> Result<(), ProposeError> {
         self.push_weighted(token, command, 1)
@@ -150,7 +150,7 @@ impl<T> Queue<T> {
         self.changes.extend(key.map(|key| (key, goes_ahead)));
         self.octets += octets;
         self.weight += weight;
-        let size = Size { octets, weight };
+        let size = CommandCost { octets, weight };
         if goes_ahead {
             self.waiting.insert(self.ahead, (token, command, size));
             self.ahead += 1;
@@ -245,7 +245,7 @@ impl<T> Queue<T> {
             self.changes.extend(change_key(&command).map(|key| (key, true)));
             self.weight += 1;
             self.waiting
-                .push_front((token, command, Size { octets, weight: 1 }));
+                .push_front((token, command, CommandCost { octets, weight: 1 }));
         }
     }
 
@@ -306,7 +306,7 @@ mod tests {
 
     #[test]
     fn heavy_commands_are_spread_over_entries_and_urgent_ones_overtake_them() {
-        let mut queue = Queue::default();
+        let mut queue = CommandQueue::default();
         for token in 1..=5 {
             queue
                 .push_weighted(token, CreateTunnel::default().into(), BATCH_COMMANDS_MAX / 2)
@@ -322,9 +322,9 @@ mod tests {
 
     #[test]
     fn with_small_entries_an_urgent_command_overtakes_a_short_queue() {
-        let mut queue = Queue {
+        let mut queue = CommandQueue {
             capacity: 2,
-            ..Queue::default()
+            ..CommandQueue::default()
         };
         for token in 1..=3 {
             queue.push(token, CreateTunnel::default().into()).expect("room");
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_waits_is_not_taken_again_and_one_that_was_taken_out_is() {
+    fn duplicate_change_is_rejected_only_while_the_original_is_queued() {
         let change = |life, revision| {
             Command::from(ChangeTunnel {
                 tunnel_id: 7,
@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hello_overtakes_a_storm_but_not_its_own_tunnel() {
+    fn hello_overtakes_a_backlog_but_not_changes_of_its_own_tunnel() {
         let change = |tunnel_id, revision, update| {
             Command::from(ChangeTunnel {
                 tunnel_id,
@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_is_bounded_by_octets() {
+    fn batch_is_bounded_by_size() {
         let large = || Acknowledge {
             sequences: vec![u64::MAX; BATCH_OCTETS_MAX / 10 - 10],
         };

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_later_generation_supersedes_the_earlier_and_nobody_else() {
+    fn newer_generation_supersedes_older_nodes_but_not_empty_ones() {
         let of = |generation, fresh| Lineage { generation, fresh };
         assert!(of(0, false).is_superseded_by(of(7, false)));
         assert!(!of(7, false).is_superseded_by(of(0, false)));

@@ -1,12 +1,12 @@
 //! Tests of replication with three and five members in one process, over a faulty network.
 
-use super::test_cluster::Net;
+use super::test_cluster::TestCluster;
 use super::{MemberChange, Members, MembersError, TransferError};
 use crate::commands::{ChangeTunnel, ExtendedCommand, ExtensionChange};
 use crate::ids::NodeId;
 use crate::testing::{create, first_life, take};
 
-const FAULTS: [u64; 4] = [1, 2, 3, 4];
+const FAULT_SEEDS: [u64; 4] = [1, 2, 3, 4];
 
 fn voters(ids: &[u64]) -> Members {
     Members {
@@ -16,7 +16,12 @@ fn voters(ids: &[u64]) -> Members {
 }
 
 /// Resubmits a command until it is accepted, as a tunnel's owner does.
-fn insist(net: &mut Net, node: u64, token: u64, command: impl Into<crate::commands::Command>) {
+fn propose_until_accepted(
+    net: &mut TestCluster,
+    node: u64,
+    token: u64,
+    command: impl Into<crate::commands::Command>,
+) {
     let command = command.into();
     for _ in 0..100 {
         net.node(node).propose(token, command.clone()).expect("room");
@@ -31,29 +36,29 @@ fn insist(net: &mut Net, node: u64, token: u64, command: impl Into<crate::comman
 }
 
 /// Makes `owner` take all groups and create tunnels. Enough tunnels trigger a snapshot.
-fn fill(net: &mut Net, owner: u64, tunnels: std::ops::Range<u16>) {
-    insist(net, owner, u64::from(tunnels.start), take(0..256, owner, 1));
+fn create_tunnels(net: &mut TestCluster, owner: u64, tunnels: std::ops::Range<u16>) {
+    propose_until_accepted(net, owner, u64::from(tunnels.start), take(0..256, owner, 1));
     for id in tunnels {
-        insist(net, owner, 0x1_0000 + u64::from(id), create(id));
+        propose_until_accepted(net, owner, 0x1_0000 + u64::from(id), create(id));
     }
 }
 
 #[test]
-fn the_lowest_rank_is_elected_and_a_followers_proposal_comes_back_to_it() {
-    let mut net = Net::new(1, &[1, 2, 3]);
-    let ms = net.until("a leader", |net| net.leader().is_some());
+fn lowest_id_is_elected_and_a_follower_gets_its_proposal_result() {
+    let mut net = TestCluster::new(1, &[1, 2, 3]);
+    let ms = net.run_until("a leader", |net| net.leader().is_some());
     assert_eq!(net.leader(), Some(1));
     assert!((250..=300).contains(&ms), "{ms} ms");
-    insist(&mut net, 3, 5, take(0..256, 3, 1));
-    net.until("the same table", Net::agree);
+    propose_until_accepted(&mut net, 3, 5, take(0..256, 3, 1));
+    net.run_until("the same table", TestCluster::has_converged);
 }
 
 #[test]
-fn a_member_that_answers_a_backlog_of_heartbeats_is_not_sent_entries_for_each() {
-    let mut net = Net::new(1, &[1, 2, 3]);
-    net.elect();
+fn backlog_of_heartbeat_replies_does_not_resend_entries_for_each() {
+    let mut net = TestCluster::new(1, &[1, 2, 3]);
+    net.wait_for_leader();
     net.kill(3);
-    fill(&mut net, 1, 1..4);
+    create_tunnels(&mut net, 1, 1..4);
     net.node(1).report_unreachable(NodeId::new(3));
     net.hold_messages(3, 8_001);
     net.run(8_000);
@@ -61,27 +66,27 @@ fn a_member_that_answers_a_backlog_of_heartbeats_is_not_sent_entries_for_each() 
     net.start(3, &[1, 2, 3]);
     net.run(20);
     assert!(net.sent_to[&3] < 20, "{:?}", net.sent_to);
-    net.until("the same table", Net::agree);
+    net.run_until("the same table", TestCluster::has_converged);
 }
 
 #[test]
-fn a_dead_leader_is_replaced_by_the_next_rank_without_a_split_vote() {
+fn dead_leader_is_replaced_by_the_next_id_without_a_split_vote() {
     for seed in 0..20 {
-        let mut net = Net::new(seed, &[1, 2, 3]);
-        net.elect();
+        let mut net = TestCluster::new(seed, &[1, 2, 3]);
+        net.wait_for_leader();
         net.run(200 + seed * 7);
         net.kill(1);
-        let ms = net.until("a leader", |net| net.leader().is_some());
+        let ms = net.run_until("a leader", |net| net.leader().is_some());
         assert_eq!(net.leader(), Some(2));
         assert!((250..=310).contains(&ms), "{ms} ms with seed {seed}");
     }
 }
 
 #[test]
-fn changes_that_die_with_the_leader_are_repeated_in_their_order() {
-    let mut net = Net::new(1, &[1, 2, 3]);
-    net.elect();
-    fill(&mut net, 3, 1..2);
+fn changes_lost_with_the_leader_are_resubmitted_in_order() {
+    let mut net = TestCluster::new(1, &[1, 2, 3]);
+    net.wait_for_leader();
+    create_tunnels(&mut net, 3, 1..2);
     net.kill(1);
     // Some changes are sent to the dead leader, and the last ones are still queued at the election.
     for revision in 2..=40 {
@@ -94,41 +99,41 @@ fn changes_that_die_with_the_leader_are_repeated_in_their_order() {
         net.node(3).propose(100 + revision, change.into()).expect("room");
         net.run(10);
     }
-    net.until("all are accepted", |net| {
+    net.run_until("all are accepted", |net| {
         (102..=140).all(|token| net.is_accepted(token))
     });
 }
 
 #[test]
-fn a_first_rank_that_follows_stands_as_soon_as_it_may() {
+fn follower_with_the_lowest_id_has_the_shortest_election_timeout() {
     for seed in 0..20 {
-        let mut net = Net::new(seed, &[1, 2, 3]);
-        net.elect();
+        let mut net = TestCluster::new(seed, &[1, 2, 3]);
+        net.wait_for_leader();
         net.node(1).transfer_leadership(NodeId::new(3)).expect("a voter");
-        net.until("the other leads", |net| net.leader() == Some(3));
+        net.run_until("the other leads", |net| net.leader() == Some(3));
         net.run(200 + seed * 7);
         net.kill(3);
-        let ms = net.until("a leader", |net| net.leader().is_some());
+        let ms = net.run_until("a leader", |net| net.leader().is_some());
         assert_eq!(net.leader(), Some(1));
         assert!((200..=260).contains(&ms), "{ms} ms with seed {seed}");
     }
 }
 
 #[test]
-fn the_group_outlives_its_leader_and_the_late_one_gets_the_whole_table() {
-    for seed in FAULTS {
-        let mut net = Net::new(seed, &[1, 2, 3]);
+fn cluster_survives_leader_crash_and_old_leader_gets_a_snapshot() {
+    for seed in FAULT_SEEDS {
+        let mut net = TestCluster::new(seed, &[1, 2, 3]);
         (net.lost, net.delay_ms) = (5, 60);
-        net.elect();
+        net.wait_for_leader();
         net.kill(1);
-        let leader = net.elect();
+        let leader = net.wait_for_leader();
         assert_ne!(leader, 1);
-        fill(&mut net, leader, 0x0301..0x0341);
+        create_tunnels(&mut net, leader, 0x0301..0x0341);
         net.start(1, &[1, 2, 3]);
         assert!(!net.node(1).is_caught_up());
-        net.until("the whole table", |net| net.got_the_whole_table(1));
+        net.run_until("the whole table", |net| net.has_received_snapshot(1));
         net.lost = 0;
-        net.until("the same table", Net::agree);
+        net.run_until("the same table", TestCluster::has_converged);
         assert_eq!(net.node(1).table().tunnel_count(), 64);
         net.run(100);
         assert!(net.node(1).is_caught_up());
@@ -136,25 +141,25 @@ fn the_group_outlives_its_leader_and_the_late_one_gets_the_whole_table() {
 }
 
 #[test]
-fn extensions_enter_the_log_only_from_their_version_and_reach_a_late_member() {
+fn extensions_need_their_table_version_and_survive_a_snapshot() {
     let entry = ExtensionChange::set_encoded(9_000, true, vec![7]);
     let command = ExtendedCommand::from(create(1)).with_extensions(vec![entry]);
-    let mut net = Net::new(1, &[1, 2, 3]);
+    let mut net = TestCluster::new(1, &[1, 2, 3]);
     net.node(1).propose_extended(1, command.clone()).expect("room");
     assert_eq!(net.node(1).waiting(), 0);
     assert!(
         matches!(net.node(1).poll_output(), Some(crate::Output::Verdict { token: 1, verdict }) if !verdict.is_accepted())
     );
 
-    net.until("the newest version", |net| {
-        net.all_use(crate::limits::COMMAND_VERSION)
+    net.run_until("the newest version", |net| {
+        net.all_use_version(crate::limits::COMMAND_VERSION)
     });
     net.kill(3);
-    fill(&mut net, 1, 2..3);
+    create_tunnels(&mut net, 1, 2..3);
     net.node(1).propose_extended(3, command).expect("room");
-    fill(&mut net, 1, 0x0301..0x0341);
+    create_tunnels(&mut net, 1, 0x0301..0x0341);
     net.start(3, &[1, 2, 3]);
-    net.until("the whole table", |net| net.got_the_whole_table(3));
+    net.run_until("the whole table", |net| net.has_received_snapshot(3));
     for node in 1..=3 {
         let (_, tunnel) = net.node(node).table().tunnels().next().expect("a tunnel");
         assert_eq!(tunnel.extensions().entries()[0].value, [7]);
@@ -162,18 +167,18 @@ fn extensions_enter_the_log_only_from_their_version_and_reach_a_late_member() {
 }
 
 #[test]
-fn a_large_table_goes_in_many_parts() {
-    for seed in FAULTS {
-        let mut net = Net::new(seed, &[1, 2, 3]);
+fn large_snapshot_is_sent_in_chunks() {
+    for seed in FAULT_SEEDS {
+        let mut net = TestCluster::new(seed, &[1, 2, 3]);
         (net.lost, net.delay_ms) = (5, 60);
-        net.elect();
+        net.wait_for_leader();
         net.kill(3);
-        fill(&mut net, 2, 0x0301..0x0302);
+        create_tunnels(&mut net, 2, 0x0301..0x0302);
         for id in 0x0400..0x0428 {
             let mut large = create(id);
             let row = large.row.as_mut().expect("made with a row");
             row.unacknowledged[0].octets = vec![7; 300_000];
-            insist(&mut net, 2, 0x1_0000 + u64::from(id), large);
+            propose_until_accepted(&mut net, 2, 0x1_0000 + u64::from(id), large);
         }
         net.largest = 0;
         net.start(3, &[1, 2, 3]);
@@ -181,10 +186,10 @@ fn a_large_table_goes_in_many_parts() {
         // A partition longer than the sender's timeout interrupts the transfer, which then restarts.
         net.cut.insert(3);
         net.run(2_500);
-        assert!(!net.got_the_whole_table(3));
+        assert!(!net.has_received_snapshot(3));
         net.cut.clear();
-        net.until("the whole table", |net| net.got_the_whole_table(3));
-        net.until("the same table", Net::agree);
+        net.run_until("the whole table", |net| net.has_received_snapshot(3));
+        net.run_until("the same table", TestCluster::has_converged);
         assert!(
             net.largest <= crate::limits::PEER_MESSAGE_OCTETS_MAX,
             "{} octets",
@@ -194,86 +199,88 @@ fn a_large_table_goes_in_many_parts() {
 }
 
 #[test]
-fn a_follower_that_starts_again_finds_its_log() {
-    for seed in FAULTS {
-        let mut net = Net::new(seed, &[1, 2, 3]);
+fn restarted_follower_resumes_from_its_log() {
+    for seed in FAULT_SEEDS {
+        let mut net = TestCluster::new(seed, &[1, 2, 3]);
         (net.lost, net.delay_ms) = (5, 60);
-        net.elect();
-        fill(&mut net, 2, 0x0301..0x0305);
+        net.wait_for_leader();
+        create_tunnels(&mut net, 2, 0x0301..0x0305);
         for id in 0x0305..0x0310 {
             net.kill(3);
-            insist(&mut net, 2, 0x1_0000 + u64::from(id), create(id));
+            propose_until_accepted(&mut net, 2, 0x1_0000 + u64::from(id), create(id));
             net.start(3, &[1, 2, 3]);
             net.run(100);
         }
         net.lost = 0;
-        net.until("the same table", Net::agree);
+        net.run_until("the same table", TestCluster::has_converged);
     }
 }
 
 #[test]
-fn all_that_was_accepted_is_there_after_all_were_killed() {
-    let mut net = Net::new(7, &[1, 2, 3]);
-    net.elect();
-    fill(&mut net, 2, 0x0301..0x0310);
+fn accepted_changes_survive_a_crash_of_all_members() {
+    let mut net = TestCluster::new(7, &[1, 2, 3]);
+    net.wait_for_leader();
+    create_tunnels(&mut net, 2, 0x0301..0x0310);
     for id in 1..=3 {
         net.kill(id);
     }
     for id in 1..=3 {
         net.start(id, &[1, 2, 3]);
     }
-    net.elect();
-    net.until("the same table", Net::agree);
+    net.wait_for_leader();
+    net.run_until("the same table", TestCluster::has_converged);
     assert_eq!(net.node(3).table().tunnel_count(), 15);
 }
 
 #[test]
-fn a_proposal_whose_leader_is_gone_is_given_up_and_the_next_goes_through() {
-    let mut net = Net::new(1, &[1, 2, 3]);
-    net.elect();
+fn proposal_to_a_dead_leader_times_out_and_the_next_succeeds() {
+    let mut net = TestCluster::new(1, &[1, 2, 3]);
+    net.wait_for_leader();
     net.kill(1);
     net.node(2).propose(5, take(0..256, 2, 1).into()).expect("room");
-    net.elect();
+    net.wait_for_leader();
     assert!(!net.is_accepted(5), "it vanished on its way to the dead leader");
-    insist(&mut net, 2, 6, take(0..256, 2, 1));
-    net.until("it is said", |net| net.is_unanswered(5));
+    propose_until_accepted(&mut net, 2, 6, take(0..256, 2, 1));
+    net.run_until("it is said", |net| net.is_unanswered(5));
 }
 
 #[test]
-fn a_verdict_that_comes_late_is_given() {
-    let mut net = Net::new(1, &[1, 2, 3]);
-    net.elect();
+fn late_result_is_still_delivered() {
+    let mut net = TestCluster::new(1, &[1, 2, 3]);
+    net.wait_for_leader();
     // The round trip takes longer than the batch timeout.
     net.cut.extend([2, 3]);
     net.node(1).propose(5, take(0..256, 1, 1).into()).expect("room");
     net.run(150);
     net.cut.clear();
-    net.until("the verdict", |net| net.is_accepted(5));
+    net.run_until("the verdict", |net| net.is_accepted(5));
 }
 
 #[test]
-fn a_learner_is_filled_and_then_promoted() {
-    for seed in FAULTS {
-        let mut net = Net::new(seed, &[1, 2, 3]);
+fn learner_catches_up_and_is_promoted() {
+    for seed in FAULT_SEEDS {
+        let mut net = TestCluster::new(seed, &[1, 2, 3]);
         (net.lost, net.delay_ms) = (5, 60);
-        net.elect();
-        fill(&mut net, 2, 0x0301..0x0341);
+        net.wait_for_leader();
+        create_tunnels(&mut net, 2, 0x0301..0x0341);
         // Node 4 starts with an empty log and no configured members.
         net.start(4, &[]);
         assert_eq!(net.node(4).members(), Members::default());
-        let leader = net.until_leader_of(&[1, 2, 3]);
+        let leader = net.wait_for_leader_among(&[1, 2, 3]);
         net.node(leader)
             .propose_members(&[MemberChange::Learner(NodeId::new(4))])
             .expect("leads");
-        net.until("the learner's table", |net| net.got_the_whole_table(4));
+        net.run_until("the learner's table", |net| net.has_received_snapshot(4));
         net.lost = 0;
         let learning = Members {
             learners: vec![NodeId::new(4)],
             ..voters(&[1, 2, 3])
         };
-        net.until("a learner", |net| net.all_have(&learning) && net.agree());
-        net.until("caught up", |net| net.is_caught_up(4));
-        let leader = net.elect();
+        net.run_until("a learner", |net| {
+            net.all_have_members(&learning) && net.has_converged()
+        });
+        net.run_until("caught up", |net| net.is_caught_up(4));
+        let leader = net.wait_for_leader();
         let progress = net.node(leader).progress();
         assert_eq!(
             progress.iter().map(|member| member.id).collect::<Vec<_>>(),
@@ -286,32 +293,34 @@ fn a_learner_is_filled_and_then_promoted() {
         net.node(leader)
             .propose_members(&[MemberChange::Voter(NodeId::new(4))])
             .expect("leads");
-        net.until("a voter", |net| net.all_have(&voters(&[1, 2, 3, 4])));
+        net.run_until("a voter", |net| net.all_have_members(&voters(&[1, 2, 3, 4])));
     }
 }
 
 #[test]
-fn three_grow_to_five_and_shrink_again() {
+fn cluster_grows_from_three_to_five_and_shrinks_again() {
     use MemberChange::{Remove, Voter};
-    for seed in FAULTS {
-        let mut net = Net::new(seed, &[1, 2, 3]);
+    for seed in FAULT_SEEDS {
+        let mut net = TestCluster::new(seed, &[1, 2, 3]);
         (net.lost, net.delay_ms) = (5, 60);
-        net.elect();
-        fill(&mut net, 2, 0x0301..0x0310);
+        net.wait_for_leader();
+        create_tunnels(&mut net, 2, 0x0301..0x0310);
         net.start(4, &[]);
         net.start(5, &[]);
-        let leader = net.until_leader_of(&[1, 2, 3]);
+        let leader = net.wait_for_leader_among(&[1, 2, 3]);
         net.node(leader)
             .propose_members(&[Voter(NodeId::new(4)), Voter(NodeId::new(5))])
             .expect("leads");
-        net.until("five voters", |net| net.all_have(&voters(&[1, 2, 3, 4, 5])));
+        net.run_until("five voters", |net| {
+            net.all_have_members(&voters(&[1, 2, 3, 4, 5]))
+        });
         // Five voters tolerate two failures.
         net.cut.extend([1, 2]);
-        let leader = net.elect();
+        let leader = net.wait_for_leader();
         assert!(leader > 2);
-        insist(&mut net, 4, 77, take([9], 4, 1));
+        propose_until_accepted(&mut net, 4, 77, take([9], 4, 1));
         net.cut.clear();
-        let leader = net.elect();
+        let leader = net.wait_for_leader();
         let others: Vec<_> = (1..=5).filter(|id| *id != leader).collect();
         let refused = net.node(leader).propose_members(&[Remove(NodeId::new(leader))]);
         assert_eq!(refused, Err(MembersError::LeaderLeaves));
@@ -329,24 +338,24 @@ fn three_grow_to_five_and_shrink_again() {
             .expect("leads");
         let mut left = vec![leader, others[2], others[3]];
         left.sort_unstable();
-        net.until("three voters", |net| net.have(leader, &voters(&left)));
+        net.run_until("three voters", |net| net.has_members(leader, &voters(&left)));
         net.run(1_000);
         net.kill(others[0]);
         net.kill(others[1]);
         net.lost = 0;
-        assert_eq!(net.elect(), leader, "those that left disturb nobody");
-        net.until("the same table", |net| {
-            net.all_have(&voters(&left)) && net.agree()
+        assert_eq!(net.wait_for_leader(), leader, "those that left disturb nobody");
+        net.run_until("the same table", |net| {
+            net.all_have_members(&voters(&left)) && net.has_converged()
         });
     }
 }
 
 #[test]
-fn an_exchange_is_completed_by_whoever_leads() {
+fn joint_membership_change_is_atomic_across_a_leader_crash() {
     for seed in 0..40 {
-        let mut net = Net::new(seed, &[1, 2, 3]);
+        let mut net = TestCluster::new(seed, &[1, 2, 3]);
         net.delay_ms = 20;
-        net.elect();
+        net.wait_for_leader();
         for id in [4, 5] {
             net.start(id, &[]);
         }
@@ -363,8 +372,9 @@ fn an_exchange_is_completed_by_whoever_leads() {
         net.run(2_000);
         net.start(1, &[1, 2, 3]);
         let (old, new) = (voters(&[1, 2, 3]), voters(&[1, 3, 4, 5]));
-        net.until("all or nothing", |net| {
-            net.have(3, &old) && net.have(1, &old) || net.have(3, &new) && net.have(1, &new)
+        net.run_until("all or nothing", |net| {
+            net.has_members(3, &old) && net.has_members(1, &old)
+                || net.has_members(3, &new) && net.has_members(1, &new)
         });
     }
 }
@@ -372,11 +382,11 @@ fn an_exchange_is_completed_by_whoever_leads() {
 #[test]
 fn a_leader_that_is_being_removed_steps_down() {
     for seed in 0..40 {
-        let mut net = Net::new(seed, &[1, 2, 3]);
+        let mut net = TestCluster::new(seed, &[1, 2, 3]);
         net.delay_ms = 20;
-        net.elect();
+        net.wait_for_leader();
         net.node(1).transfer_leadership(NodeId::new(2)).expect("a voter");
-        net.until("the other leads", |net| net.leader() == Some(2));
+        net.run_until("the other leads", |net| net.leader() == Some(2));
         // A new leader can change the membership only after its term's first entry is committed.
         net.run(100);
         for id in [4, 5] {
@@ -392,24 +402,24 @@ fn a_leader_that_is_being_removed_steps_down() {
         // This can make node 1 the leader while it is being removed.
         let _ = net.node(2).transfer_leadership(NodeId::new(1));
         net.run(3_000);
-        insist(&mut net, 3, 7, take([9], 3, 1));
-        net.until("one or the other", |net| {
-            net.have(3, &voters(&[1, 2, 3])) || net.have(3, &voters(&[2, 3, 4, 5]))
+        propose_until_accepted(&mut net, 3, 7, take([9], 3, 1));
+        net.run_until("one or the other", |net| {
+            net.has_members(3, &voters(&[1, 2, 3])) || net.has_members(3, &voters(&[2, 3, 4, 5]))
         });
     }
 }
 
 #[test]
-fn leadership_is_passed_on_and_nothing_is_lost_meanwhile() {
-    for seed in FAULTS {
-        let mut net = Net::new(seed, &[1, 2, 3]);
-        net.elect();
-        fill(&mut net, 1, 0x0301..0x0305);
+fn leadership_transfer_loses_no_proposal() {
+    for seed in FAULT_SEEDS {
+        let mut net = TestCluster::new(seed, &[1, 2, 3]);
+        net.wait_for_leader();
+        create_tunnels(&mut net, 1, 0x0301..0x0305);
         net.node(1).transfer_leadership(NodeId::new(3)).expect("a voter");
         net.node(1).propose(9, create(0x0306).into()).expect("room");
-        let ms = net.until("the other leads", |net| net.leader() == Some(3));
+        let ms = net.run_until("the other leads", |net| net.leader() == Some(3));
         assert!(ms < 20, "{ms} ms");
-        net.until("the verdict", |net| net.is_accepted(9));
+        net.run_until("the verdict", |net| net.is_accepted(9));
         assert_eq!(
             net.node(1).transfer_leadership(NodeId::new(2)),
             Err(TransferError::NotLeader {
@@ -420,26 +430,26 @@ fn leadership_is_passed_on_and_nothing_is_lost_meanwhile() {
 }
 
 #[test]
-fn a_witness_may_lead_and_passes_leadership_on() {
+fn witness_can_lead_and_transfers_leadership() {
     // For Raft, a witness is an ordinary voter. It just never owns groups.
-    let mut net = Net::new(1, &[1, 2, 3]);
-    net.elect();
-    fill(&mut net, 2, 0x0301..0x0305);
-    insist(&mut net, 3, 8, take([], 3, 1));
+    let mut net = TestCluster::new(1, &[1, 2, 3]);
+    net.wait_for_leader();
+    create_tunnels(&mut net, 2, 0x0301..0x0305);
+    propose_until_accepted(&mut net, 3, 8, take([], 3, 1));
     net.node(1).transfer_leadership(NodeId::new(3)).expect("a voter");
-    net.until("the witness leads", |net| net.leader() == Some(3));
-    insist(&mut net, 2, 9, create(0x0306));
+    net.run_until("the witness leads", |net| net.leader() == Some(3));
+    propose_until_accepted(&mut net, 2, 9, create(0x0306));
     let asked = net.node(3).pass_leadership_at_once(&NodeId::each([1, 3]));
     assert_eq!(asked, Some(NodeId::new(2)));
-    net.until("a node leads", |net| net.leader() == Some(2));
+    net.run_until("a node leads", |net| net.leader() == Some(2));
 }
 
 #[test]
-fn a_witness_goes_on_leading_while_the_other_lacks_much() {
-    let mut net = Net::new(1, &[1, 2, 3]);
-    net.elect();
+fn witness_does_not_transfer_leadership_to_a_lagging_node() {
+    let mut net = TestCluster::new(1, &[1, 2, 3]);
+    net.wait_for_leader();
     net.node(1).transfer_leadership(NodeId::new(3)).expect("a voter");
-    net.until("the witness leads", |net| net.leader() == Some(3));
+    net.run_until("the witness leads", |net| net.leader() == Some(3));
     net.kill(1);
     net.run(1_000);
     assert!(!net.node(3).has_caught_up(NodeId::new(1)), "it is not there");
@@ -452,31 +462,31 @@ fn a_witness_goes_on_leading_while_the_other_lacks_much() {
 }
 
 #[test]
-fn what_makes_no_sense_ends_nothing() {
-    let mut net = Net::new(1, &[1, 2, 3]);
-    net.elect();
+fn malformed_messages_are_dropped_and_not_fatal() {
+    let mut net = TestCluster::new(1, &[1, 2, 3]);
+    net.wait_for_leader();
     net.node(1).receive(b"\xff\xff\xff").expect("not final");
     net.node(1).receive(b"").expect("not final");
     assert_eq!(net.node(1).messages_dropped(), 2);
-    insist(&mut net, 1, 5, take([], 1, 1));
+    propose_until_accepted(&mut net, 1, 5, take([], 1, 1));
 }
 
 #[test]
-fn a_log_that_lost_what_it_acknowledged_is_found_out() {
-    let mut net = Net::new(1, &[1, 2, 3]);
-    net.elect();
-    fill(&mut net, 1, 0x0301..0x0305);
-    net.until("the same table", Net::agree);
+fn loss_of_acknowledged_entries_is_detected() {
+    let mut net = TestCluster::new(1, &[1, 2, 3]);
+    net.wait_for_leader();
+    create_tunnels(&mut net, 1, 0x0301..0x0305);
+    net.run_until("the same table", TestCluster::has_converged);
     net.kill(3);
     net.lose_disk(3);
     net.start(3, &[1, 2, 3]);
-    let error = net.until_final(3);
+    let error = net.run_until_fatal_error(3);
     assert!(error.contains("disk was lost"), "{error}");
 }
 
 #[test]
-fn members_that_the_configuration_contradicts_are_seen_at_opening() {
-    let mut net = Net::new(1, &[1]);
+fn stored_membership_overrides_the_configuration() {
+    let mut net = TestCluster::new(1, &[1]);
     net.run(20);
     net.kill(1);
     net.start(1, &[1, 2, 3]);
@@ -487,14 +497,14 @@ fn members_that_the_configuration_contradicts_are_seen_at_opening() {
 }
 
 #[test]
-fn the_version_is_raised_when_all_members_know_it() {
+fn table_version_is_raised_when_all_members_support_it() {
     let newest = crate::limits::COMMAND_VERSION;
-    let mut net = Net::new(1, &[1, 2, 3]);
+    let mut net = TestCluster::new(1, &[1, 2, 3]);
     net.kill(3);
-    net.elect();
+    net.wait_for_leader();
     net.run(3_000);
     assert_eq!(net.node(1).table().version(), 1, "one was never heard");
     net.start(3, &[1, 2, 3]);
-    net.until("the newest version", |net| net.all_use(newest));
-    net.until("the same table", Net::agree);
+    net.run_until("the newest version", |net| net.all_use_version(newest));
+    net.run_until("the same table", TestCluster::has_converged);
 }

@@ -14,7 +14,7 @@ impl Replica {
         let progress = self.progress();
         progress
             .iter()
-            .any(|found| found.id == member && self.is_near(found))
+            .any(|found| found.id == member && self.is_nearly_caught_up(found))
     }
 
     /// Starts a leadership transfer to the most up-to-date voter that is not in `avoid`, and returns that
@@ -40,7 +40,7 @@ impl Replica {
         let progress = self.progress();
         let near: BTreeSet<NodeId> = progress
             .iter()
-            .filter(|member| voters.contains(&member.id) && self.is_near(member))
+            .filter(|member| voters.contains(&member.id) && self.is_nearly_caught_up(member))
             .map(|member| member.id)
             .collect();
         let others = progress.iter().map(|member| member.id);
@@ -50,7 +50,7 @@ impl Replica {
         self.pass_leadership_on(&avoid)
     }
 
-    fn is_near(&self, member: &Progress) -> bool {
+    fn is_nearly_caught_up(&self, member: &Progress) -> bool {
         let decided = self.commit_index();
         member.recently_active
             && !member.snapshotting

@@ -90,7 +90,7 @@ pub enum MemberChange {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MembersError {
     /// Only the leader can change the membership.
-    #[error("this node is not the leader; the leader is {}", named(.leader))]
+    #[error("this node is not the leader; the leader is {}", describe_leader(.leader))]
     NotLeader {
         /// The leader, if known.
         leader: Option<NodeId>,
@@ -113,7 +113,7 @@ pub enum MembersError {
 }
 
 /// Validates membership changes and builds the Raft entry for them.
-pub(super) fn plan(
+pub(super) fn build_conf_change(
     members: &Members,
     leader: NodeId,
     changes: &[MemberChange],
@@ -162,7 +162,7 @@ pub(super) fn plan(
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
     /// Only the leader can transfer the leadership.
-    #[error("this node is not the leader; the leader is {}", named(.leader))]
+    #[error("this node is not the leader; the leader is {}", describe_leader(.leader))]
     NotLeader {
         /// The leader, if known.
         leader: Option<NodeId>,
@@ -185,7 +185,7 @@ pub struct Progress {
     pub snapshotting: bool,
 }
 
-fn named(leader: &Option<NodeId>) -> String {
+fn describe_leader(leader: &Option<NodeId>) -> String {
     leader.map_or_else(|| "unknown".to_owned(), |node| format!("node {node}"))
 }
 
@@ -193,7 +193,7 @@ fn named(leader: &Option<NodeId>) -> String {
 mod tests {
     use super::*;
 
-    fn three() -> Members {
+    fn three_voters() -> Members {
         Members {
             voters: NodeId::each([1, 2, 3]),
             ..Members::default()
@@ -201,10 +201,10 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_refused() {
+    fn invalid_membership_changes_are_rejected() {
         use MemberChange::{Learner, Remove, Voter};
         let plan = |changes: &[MemberChange]| {
-            plan(&three(), NodeId::new(1), changes).map(|change| change.changes.len())
+            build_conf_change(&three_voters(), NodeId::new(1), changes).map(|change| change.changes.len())
         };
         assert_eq!(plan(&[Learner(NodeId::new(4))]), Ok(1));
         assert_eq!(
@@ -242,13 +242,13 @@ mod tests {
     }
 
     #[test]
-    fn one_exchange_at_a_time() {
+    fn no_membership_change_during_a_joint_configuration() {
         let joint = Members {
             outgoing: NodeId::each([1, 2]),
-            ..three()
+            ..three_voters()
         };
         assert_eq!(
-            super::plan(&joint, NodeId::new(1), &[MemberChange::Voter(NodeId::new(4))]),
+            super::build_conf_change(&joint, NodeId::new(1), &[MemberChange::Voter(NodeId::new(4))]),
             Err(MembersError::Busy)
         );
         assert_eq!(

@@ -9,7 +9,10 @@ use crate::commands::{ExtendedCommand, session_change};
 use crate::limits::COMMAND_VERSION;
 
 /// Sets the new field in the commands' rows, once the table version shows that every member supports it.
-pub(super) fn written_in(table_version: u32, mut commands: Vec<ExtendedCommand>) -> Vec<ExtendedCommand> {
+pub(super) fn set_next_release_field(
+    table_version: u32,
+    mut commands: Vec<ExtendedCommand>,
+) -> Vec<ExtendedCommand> {
     if table_version < COMMAND_VERSION {
         return commands;
     }

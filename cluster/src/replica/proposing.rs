@@ -53,14 +53,14 @@ impl Replica {
     }
 
     pub(super) fn propose_batch(&mut self) {
-        self.repeat_after_election();
+        self.resubmit_after_election();
         let is_extra = !self.has_work();
         let (tokens, commands) = match is_extra {
             false => self.batcher.take(),
             true if self.may_propose_extra() => self.batcher.take_urgent(),
             true => return,
         };
-        let (tokens, commands) = self.drop_judged_elsewhere(tokens, commands);
+        let (tokens, commands) = self.drop_stale_assigns(tokens, commands);
         if commands.is_empty() {
             return;
         }
@@ -91,7 +91,7 @@ impl Replica {
     /// Requeues the tunnel changes that a former leader may have lost. Their proposers would resubmit them
     /// too, but only after seconds on a busy node. The table accepts a duplicate without effect, and the
     /// result is reported for the requeued copy.
-    fn repeat_after_election(&mut self) {
+    fn resubmit_after_election(&mut self) {
         let term = self.leadership().term;
         let mut lost = Vec::new();
         for batch in self.unjudged.iter_mut().filter(|batch| batch.term < term) {
@@ -115,7 +115,7 @@ impl Replica {
     }
 
     /// Drops each `Assign` that was decided in a term in which this node is no longer the leader.
-    fn drop_judged_elsewhere(
+    fn drop_stale_assigns(
         &mut self,
         tokens: Vec<Option<u64>>,
         commands: Vec<ExtendedCommand>,
@@ -139,7 +139,7 @@ impl Replica {
     }
 
     /// Stops waiting for batches that are probably lost, and reports their commands as unanswered.
-    pub(super) fn forget_vanished(&mut self) {
+    pub(super) fn expire_lost_batches(&mut self) {
         for batch in &mut self.unjudged {
             batch.ticks = batch.ticks.saturating_add(1);
         }

@@ -19,8 +19,8 @@ use raft::{Config, INVALID_ID, ProgressState, RawNode, ReadState, StateRole};
 use super::cluster_generation::{Lineage, is_fresh};
 use super::consensus::{Committed, Consensus, Leadership, Transport};
 use super::members::{self, MemberChange, Members, MembersError, Progress, TransferError};
-use super::raft_storage::Store;
-use super::snapshot_transfer::{Incoming, Outgoing};
+use super::raft_storage::RaftStorage;
+use super::snapshot_transfer::{SnapshotReceiver, SnapshotSender};
 use super::{ReplicaConfig, ReplicaError};
 use crate::ids::NodeId;
 use crate::limits::COMMAND_VERSION;
@@ -30,9 +30,9 @@ use crate::peer::envelope::Kind;
 use crate::table::{RestoreError, Table, TableImage};
 
 /// The election timeout of the voter with the lowest ID, in ticks of 10 ms. Each further voter waits
-/// `RANK_TICKS` longer, which avoids split votes.
+/// `ELECTION_STAGGER_TICKS` longer, which avoids split votes.
 const ELECTION_TICKS: usize = 25;
-const RANK_TICKS: usize = 5;
+const ELECTION_STAGGER_TICKS: usize = 5;
 /// In a joint configuration, both the old and the new voters have election ranks.
 const RANKS: usize = 2 * crate::limits::MEMBERS_MAX;
 /// Raft's leader lease. A voter ignores candidates for this long after a message from its leader, and a
@@ -42,19 +42,19 @@ const RANKS: usize = 2 * crate::limits::MEMBERS_MAX;
 const LEASE_TICKS: usize = 20;
 const HEARTBEAT_TICKS: usize = 4;
 /// Retry interval for requesting the cluster's commit index.
-const ASK_TICKS: u32 = 5;
+const READ_INDEX_RETRY_TICKS: u32 = 5;
 /// An unused snapshot image is dropped after this time, which frees the rows that only it still references.
-const OFFER_TICKS: u32 = 100;
+const UNUSED_IMAGE_TIMEOUT_TICKS: u32 = 100;
 /// Maximum size of the committed entries that one round handles, in bytes.
-const ROUND_OCTETS: u64 = 4 * 1024 * 1024;
-const MESSAGE_OCTETS: u64 = 256 * 1024;
+const ROUND_BYTES_MAX: u64 = 4 * 1024 * 1024;
+const APPEND_BYTES_MAX: u64 = 256 * 1024;
 /// Maximum number of unacknowledged append messages per member. For a member that is far behind, the leader
 /// reads and encodes them all at once, and answers no probe meanwhile.
 const MESSAGES_IN_FLIGHT: usize = 32;
 
 /// One member of a Raft group.
 pub(super) struct RaftGroup {
-    node: RawNode<Store>,
+    node: RawNode<RaftStorage>,
     transport: Box<dyn Transport>,
     /// The membership as of the last committed entry that was passed to the replica.
     members: ConfState,
@@ -62,7 +62,7 @@ pub(super) struct RaftGroup {
     generation: u64,
     election_ticks: usize,
     dropped: u64,
-    catch_up: CatchUp,
+    catch_up: StartupReadIndex,
     /// The newest table version that each member supports, as reported in its messages.
     versions: BTreeMap<NodeId, u32>,
     /// The term and context of each member's last answer to a heartbeat in this tick.
@@ -71,8 +71,8 @@ pub(super) struct RaftGroup {
     /// The ID of the last snapshot transfer. It starts at the boot ID, to differ from the transfers of
     /// earlier processes.
     transfers: u64,
-    outgoing: BTreeMap<NodeId, Outgoing>,
-    incoming: Option<Incoming>,
+    outgoing: BTreeMap<NodeId, SnapshotSender>,
+    incoming: Option<SnapshotReceiver>,
     /// The received table for the snapshot that `raft` is about to install.
     arrived: Option<Box<Table>>,
 }
@@ -80,7 +80,7 @@ pub(super) struct RaftGroup {
 /// A starting member's request for the cluster's commit index (Raft's ReadIndex). The leader confirms the
 /// index with a quorum.
 #[derive(Debug)]
-struct CatchUp {
+struct StartupReadIndex {
     /// Distinguishes this request from those of other nodes and of earlier processes.
     context: Vec<u8>,
     ticks: u32,
@@ -101,7 +101,11 @@ impl RaftGroup {
             members,
             ..
         } = log.snapshot().clone();
-        let node = RawNode::new(&raft_config(config, applied), Store::new(log), &logging::logger())?;
+        let node = RawNode::new(
+            &raft_config(config, applied),
+            RaftStorage::new(log),
+            &logging::logger(),
+        )?;
         let mut group = Self {
             node,
             transport,
@@ -109,7 +113,7 @@ impl RaftGroup {
             generation,
             election_ticks: 0,
             dropped: 0,
-            catch_up: CatchUp {
+            catch_up: StartupReadIndex {
                 context: [config.node_id.get().to_be_bytes(), config.boot.to_be_bytes()].concat(),
                 ticks: 0,
                 index: None,
@@ -122,13 +126,13 @@ impl RaftGroup {
             incoming: None,
             arrived: None,
         };
-        group.rank();
+        group.update_election_timeout();
         // Process the committed entries first: Raft does not campaign while a membership change is unapplied.
         group.advance(committed)?;
         if group.members.voters == [config.node_id.get()] && group.members.voters_outgoing.is_empty() {
             group.node.campaign()?;
             group.advance(committed)?;
-            group.ask();
+            group.request_read_index();
             group.advance(committed)?;
         }
         Ok(group)
@@ -136,9 +140,9 @@ impl RaftGroup {
 
     /// Handles one `Ready` in the order that Raft requires: send, install, apply, write, sync, and only then
     /// acknowledge.
-    fn round(&mut self, committed: &mut Vec<Committed>) -> Result<(), ReplicaError> {
+    fn handle_ready(&mut self, committed: &mut Vec<Committed>) -> Result<(), ReplicaError> {
         let mut ready = self.node.ready();
-        self.answered(&ready.take_read_states());
+        self.handle_read_states(&ready.take_read_states());
         self.send(ready.take_messages());
         if !ready.snapshot().is_empty() {
             self.install(ready.snapshot(), committed)?;
@@ -190,13 +194,13 @@ impl RaftGroup {
         Ok(())
     }
 
-    fn ask(&mut self) {
+    fn request_read_index(&mut self) {
         self.catch_up.ticks = 0;
         let context = self.catch_up.context.clone();
         self.node.read_index(context);
     }
 
-    fn answered(&mut self, states: &[ReadState]) {
+    fn handle_read_states(&mut self, states: &[ReadState]) {
         let ours = states
             .iter()
             .find(|state| state.request_ctx == self.catch_up.context);
@@ -207,7 +211,7 @@ impl RaftGroup {
 
     /// Rejects messages that would violate the invariants of `raft`, which does not validate its input
     /// enough.
-    fn makes_sense(&self, message: &Message) -> bool {
+    fn is_valid_message(&self, message: &Message) -> bool {
         let raft = &self.node.raft;
         let known = raft.prs().get(message.from).is_some();
         if message.to != raft.id || message.from == INVALID_ID || message.from == raft.id {
@@ -228,7 +232,7 @@ impl RaftGroup {
 
     /// Fails if the leader's heartbeat commits entries that this node lacks. The node must have acknowledged
     /// them, so its log was lost or replaced.
-    fn check_log(&self, message: &Message) -> Result<(), ReplicaError> {
+    fn check_for_lost_entries(&self, message: &Message) -> Result<(), ReplicaError> {
         let raft = &self.node.raft;
         let last = raft.raft_log.last_index();
         let heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat;
@@ -255,7 +259,7 @@ impl RaftGroup {
         ))?;
         self.members = meta.members.clone();
         self.generation = table.generation();
-        self.rank();
+        self.update_election_timeout();
         self.node.mut_store().log.install_snapshot(meta, table.image())?;
         committed.push(Committed::Table(table));
         committed.push(Committed::Members(self.members()));
@@ -265,7 +269,7 @@ impl RaftGroup {
     /// Detects duplicate heartbeat responses within one tick. A member that was loading its table, or has
     /// stalled, answers all queued heartbeats at once. `raft` would resend the same entries for each
     /// response, which can block the leader for seconds.
-    fn is_repeated_answer(&mut self, message: &Message) -> bool {
+    fn is_duplicate_heartbeat_response(&mut self, message: &Message) -> bool {
         if message.get_msg_type() != MessageType::MsgHeartbeatResponse {
             return false;
         }
@@ -274,12 +278,12 @@ impl RaftGroup {
     }
 
     fn receive_raft(&mut self, message: Message) -> Result<(), ReplicaError> {
-        if !self.makes_sense(&message) {
+        if !self.is_valid_message(&message) {
             self.dropped += 1;
             return Ok(());
         }
-        self.check_log(&message)?;
-        if self.is_repeated_answer(&message) {
+        self.check_for_lost_entries(&message)?;
+        if self.is_duplicate_heartbeat_response(&message) {
             return Ok(());
         }
         match self.node.step(message) {
@@ -303,8 +307,8 @@ impl Consensus for RaftGroup {
         self.heartbeat_answers.clear();
         self.tick_transfers();
         self.catch_up.ticks += 1;
-        if self.catch_up.index.is_none() && self.catch_up.ticks >= ASK_TICKS {
-            self.ask();
+        if self.catch_up.index.is_none() && self.catch_up.ticks >= READ_INDEX_RETRY_TICKS {
+            self.request_read_index();
         }
     }
 
@@ -341,7 +345,7 @@ impl Consensus for RaftGroup {
         match kind {
             Kind::Part(part) => self.receive_part(NodeId::new(from), &part),
             Kind::Taken(taken) => {
-                self.receive_taken(NodeId::new(from), taken);
+                self.receive_snapshot_ack(NodeId::new(from), taken);
                 Ok(())
             }
             Kind::Raft(octets) => match Message::decode(octets.as_slice()) {
@@ -359,7 +363,7 @@ impl Consensus for RaftGroup {
 
     fn advance(&mut self, committed: &mut Vec<Committed>) -> Result<(), ReplicaError> {
         while self.node.has_ready() {
-            self.round(committed)?;
+            self.handle_ready(committed)?;
         }
         Ok(())
     }
@@ -392,7 +396,8 @@ impl Consensus for RaftGroup {
         if !is_self {
             return Err(MembersError::NotLeader { leader });
         }
-        let mut change = members::plan(&self.members(), NodeId::new(self.node.raft.id), changes)?;
+        let mut change =
+            members::build_conf_change(&self.members(), NodeId::new(self.node.raft.id), changes)?;
         change.context = self.members.encode_to_vec();
         if self.node.raft.has_pending_conf() {
             return Err(MembersError::Busy);
@@ -514,11 +519,11 @@ fn raft_config(config: &ReplicaConfig, applied: u64) -> Config {
         heartbeat_tick: HEARTBEAT_TICKS,
         // The random timeout from this range is never used: `RaftGroup::tick` overrides it.
         min_election_tick: ELECTION_TICKS,
-        max_election_tick: ELECTION_TICKS + RANKS * RANK_TICKS,
+        max_election_tick: ELECTION_TICKS + RANKS * ELECTION_STAGGER_TICKS,
         applied,
-        max_size_per_msg: MESSAGE_OCTETS,
+        max_size_per_msg: APPEND_BYTES_MAX,
         max_inflight_msgs: MESSAGES_IN_FLIGHT,
-        max_committed_size_per_ready: ROUND_OCTETS,
+        max_committed_size_per_ready: ROUND_BYTES_MAX,
         check_quorum: true,
         pre_vote: true,
         ..Config::default()

@@ -9,7 +9,7 @@ use crate::log::{LogError, LogStore, SnapshotMeta};
 
 /// The storage that `raft` reads. `RaftGroup` writes to the log directly.
 #[derive(Debug)]
-pub(super) struct Store {
+pub(super) struct RaftStorage {
     pub(super) log: Box<dyn LogStore>,
     /// The metadata of the image that is ready for a member that needs a snapshot. The image is sent
     /// separately.
@@ -18,7 +18,7 @@ pub(super) struct Store {
     pub(super) wants_image: Cell<bool>,
 }
 
-impl Store {
+impl RaftStorage {
     pub(super) fn new(log: Box<dyn LogStore>) -> Self {
         Self {
             log,
@@ -28,11 +28,11 @@ impl Store {
     }
 }
 
-fn other(error: LogError) -> raft::Error {
+fn storage_error(error: LogError) -> raft::Error {
     raft::Error::Store(StorageError::Other(Box::new(error)))
 }
 
-impl Storage for Store {
+impl Storage for RaftStorage {
     fn initial_state(&self) -> raft::Result<RaftState> {
         let conf_state = self.log.snapshot().members.clone();
         Ok(RaftState {
@@ -56,7 +56,7 @@ impl Storage for Store {
         }
         self.log
             .entries(low, high, max_size.into().unwrap_or(u64::MAX))
-            .map_err(other)
+            .map_err(storage_error)
     }
 
     fn term(&self, index: u64) -> raft::Result<u64> {

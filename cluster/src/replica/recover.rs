@@ -15,7 +15,7 @@ use prost::Message as _;
 use raft::eraftpb::{ConfChangeType, ConfChangeV2, ConfState, Entry, EntryType};
 
 use super::members::Members;
-use super::repair::{Repair, RepairError, created_by, drop_tunnel};
+use super::repair::{Repair, RepairError, drop_tunnel, tunnels_created_by};
 use super::{ReplicaError, decode_batch, read_table};
 use crate::ids::NodeId;
 use crate::limits::PEER_MESSAGE_OCTETS_MAX;
@@ -86,7 +86,7 @@ impl<L: LogStore> Survivor<L> {
             let is_discarded = repair.before.is_some_and(|first| entry.index >= first);
             // Membership changes are never discarded, because they show which nodes may still be running.
             if is_discarded && entry.entry_type() == EntryType::EntryNormal {
-                never_created.extend(created_by(entry.index, &entry.data));
+                never_created.extend(tunnels_created_by(entry.index, &entry.data));
                 return Ok(());
             }
             apply(entry, table, members)
@@ -209,7 +209,7 @@ fn apply(entry: Entry, table: &mut Table, members: &mut Members) -> Result<(), R
                 let before = ConfState::decode(change.context.as_slice()).map_err(undecodable)?;
                 *members = Members::of(&before);
             }
-            exchange(members, &change);
+            apply_membership_change(members, &change);
             table.skip_to(index);
         }
     }
@@ -217,7 +217,7 @@ fn apply(entry: Entry, table: &mut Table, members: &mut Members) -> Result<(), R
 }
 
 /// Applies a membership change directly, without the intermediate joint configuration.
-fn exchange(members: &mut Members, change: &ConfChangeV2) {
+fn apply_membership_change(members: &mut Members, change: &ConfChangeV2) {
     for one in &change.changes {
         let id = NodeId::new(one.node_id);
         members.voters.retain(|voter| *voter != id);

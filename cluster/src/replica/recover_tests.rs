@@ -15,8 +15,8 @@ use crate::log::{DiskLog, DiskLogOptions, LogStore};
 use crate::testing::{create, take};
 
 /// Writes a log with two entries of term 5, of which only the first is known to be committed.
-fn lost(folder: &std::path::Path, members: &[u64]) {
-    let mut log = DiskLog::open_with(folder, small()).expect("opens");
+fn write_survivor_log(folder: &std::path::Path, members: &[u64]) {
+    let mut log = DiskLog::open_with(folder, small_segments()).expect("opens");
     let voters = ConfState {
         voters: members.to_vec(),
         ..ConfState::default()
@@ -53,7 +53,7 @@ fn entry(index: u64, command: crate::commands::Command) -> Entry {
     }
 }
 
-fn small() -> DiskLogOptions {
+fn small_segments() -> DiskLogOptions {
     DiskLogOptions {
         segment_octets: 256 * 1024,
         ..DiskLogOptions::default()
@@ -61,13 +61,13 @@ fn small() -> DiskLogOptions {
 }
 
 fn survivor(folder: &std::path::Path) -> Result<Survivor<DiskLog>, RecoverError> {
-    Survivor::read(DiskLog::open_with(folder, small())?, NodeId::new(1))
+    Survivor::read(DiskLog::open_with(folder, small_segments())?, NodeId::new(1))
 }
 
 #[test]
-fn a_survivor_decides_alone_over_all_that_its_log_holds() {
+fn recovered_node_commits_its_whole_log_and_becomes_leader() {
     let folder = tempfile::tempdir().expect("a folder");
-    lost(folder.path(), &[1, 2, 3]);
+    write_survivor_log(folder.path(), &[1, 2, 3]);
     let found = survivor(folder.path()).expect("a survivor");
     assert_eq!(
         (found.last(), found.members().voters.as_slice()),
@@ -81,7 +81,7 @@ fn a_survivor_decides_alone_over_all_that_its_log_holds() {
     let generation = found.begin_alone(9).expect("recovered");
     assert_eq!(generation, 1 << 32 | 9);
 
-    let log = DiskLog::open_with(folder.path(), small()).expect("opens again");
+    let log = DiskLog::open_with(folder.path(), small_segments()).expect("opens again");
     assert_eq!(Lineage::of(&log, true).expect("reads").generation, generation);
     let config = ReplicaConfig {
         node_id: NodeId::new(1),
@@ -103,12 +103,12 @@ fn a_survivor_decides_alone_over_all_that_its_log_holds() {
 }
 
 #[test]
-fn who_has_nothing_to_recover_or_must_not_is_refused() {
+fn recovery_refuses_an_empty_log_a_removed_node_and_a_wrong_id() {
     let folder = tempfile::tempdir().expect("a folder");
     assert!(matches!(survivor(folder.path()), Err(RecoverError::Nothing)));
-    lost(folder.path(), &[2, 3]);
+    write_survivor_log(folder.path(), &[2, 3]);
     assert!(matches!(survivor(folder.path()), Err(RecoverError::Removed(node)) if node == NodeId::new(1)));
-    let log = DiskLog::open_with(folder.path(), small()).expect("opens");
+    let log = DiskLog::open_with(folder.path(), small_segments()).expect("opens");
     assert!(
         matches!(Survivor::read(log, NodeId::new(4)), Err(RecoverError::Log(_))),
         "of another node"
@@ -116,7 +116,7 @@ fn who_has_nothing_to_recover_or_must_not_is_refused() {
 }
 
 #[test]
-fn a_quorum_that_answers_is_not_lost_and_one_that_does_not_is_to_be_stopped() {
+fn responding_members_are_classified_by_quorum() {
     let cases: [(&[u64], &[u64], Others); 7] = [
         (&[1, 2, 3], &[], Others::Silent),
         (&[1, 2, 3], &[2], Others::Quorum),
@@ -128,7 +128,7 @@ fn a_quorum_that_answers_is_not_lost_and_one_that_does_not_is_to_be_stopped() {
     ];
     for (members, answering, expected) in cases {
         let folder = tempfile::tempdir().expect("a folder");
-        lost(folder.path(), members);
+        write_survivor_log(folder.path(), members);
         let found = survivor(folder.path()).expect("a survivor");
         let said = found.others(&NodeId::each(answering.iter().copied()));
         assert_eq!(said, expected, "{answering:?} of {members:?}");
@@ -136,7 +136,7 @@ fn a_quorum_that_answers_is_not_lost_and_one_that_does_not_is_to_be_stopped() {
 }
 
 #[test]
-fn during_an_exchange_of_members_both_groups_have_to_agree() {
+fn joint_configuration_needs_both_majorities() {
     let members = Members {
         voters: NodeId::each([1, 2, 3]),
         learners: vec![NodeId::new(6)],
@@ -158,12 +158,12 @@ fn messages_of_another_generation_are_dropped() {
 }
 
 #[test]
-fn a_repair_discards_entries_or_removes_tunnels_also_on_a_single_node() {
+fn repair_discards_entries_or_tunnels_even_on_a_standalone_node() {
     let folder = tempfile::tempdir().expect("a directory");
-    lost(folder.path(), &[1]);
+    write_survivor_log(folder.path(), &[1]);
     let [tunnel, unknown] = [0x0301, 7].map(|id| crate::ids::tunnel_id(id).expect("not zero"));
     let repaired = |before, tunnels: &[_]| {
-        let log = DiskLog::open_with(folder.path(), small()).expect("opens");
+        let log = DiskLog::open_with(folder.path(), small_segments()).expect("opens");
         Survivor::read_repaired(log, NodeId::new(1), &Repair::new(before, tunnels.to_vec()))
     };
     assert!(matches!(

@@ -88,7 +88,7 @@ impl Repair {
 }
 
 /// Returns the tunnels that a log entry would create.
-pub(super) fn created_by(index: u64, entry: &[u8]) -> impl Iterator<Item = TunnelId> + use<> {
+pub(super) fn tunnels_created_by(index: u64, entry: &[u8]) -> impl Iterator<Item = TunnelId> + use<> {
     let commands = decode_batch(index, entry).unwrap_or_default().commands;
     commands.into_iter().filter_map(|command| match command.kind? {
         Kind::CreateTunnel(create) => create.row?.id(),

@@ -18,10 +18,10 @@ use crate::table::{ImageParts, Restore, RestoreError, Table, TableImage};
 const WINDOW: usize = 8;
 /// Ticks of 10 ms without an acknowledgement after which the chunks are resent.
 const RESEND_TICKS: u32 = 20;
-const PATIENCE_TICKS: u32 = 200;
+const TRANSFER_TIMEOUT_TICKS: u32 = 200;
 
 #[derive(Debug)]
-pub(super) struct Outgoing {
+pub(super) struct SnapshotSender {
     transfer: u64,
     parts: ImageParts<Arc<TableImage>>,
     /// Raft's encoded snapshot message, which is sent with the last chunk.
@@ -34,7 +34,7 @@ pub(super) struct Outgoing {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Progress {
+pub(super) enum TransferStatus {
     /// The transfer is in progress.
     Sending,
     /// The receiver has acknowledged all chunks.
@@ -43,7 +43,7 @@ pub(super) enum Progress {
     Stuck,
 }
 
-impl Outgoing {
+impl SnapshotSender {
     pub(super) fn new(transfer: u64, image: Arc<TableImage>, message: Vec<u8>) -> Self {
         let mut parts = ImageParts::new(image);
         Self {
@@ -58,7 +58,7 @@ impl Outgoing {
     }
 
     /// Returns the new chunks that fit into the window.
-    pub(super) fn fill(&mut self) -> Vec<SnapshotPart> {
+    pub(super) fn fill_window(&mut self) -> Vec<SnapshotPart> {
         let mut fresh = Vec::new();
         while self.untaken.len() < WINDOW
             && let Some(octets) = self.upcoming.take()
@@ -79,9 +79,9 @@ impl Outgoing {
     }
 
     /// Handles an acknowledgement of all chunks before `taken.next`.
-    pub(super) fn taken(&mut self, taken: SnapshotTaken) -> Progress {
+    pub(super) fn handle_ack(&mut self, taken: SnapshotTaken) -> TransferStatus {
         if taken.transfer != self.transfer {
-            return Progress::Sending;
+            return TransferStatus::Sending;
         }
         while self
             .untaken
@@ -91,27 +91,27 @@ impl Outgoing {
             self.ticks = 0;
         }
         match self.untaken.is_empty() && self.upcoming.is_none() {
-            true => Progress::Complete,
-            false => Progress::Sending,
+            true => TransferStatus::Complete,
+            false => TransferStatus::Sending,
         }
     }
 
     /// Advances the timer by 10 ms. Returns the status and the chunks to resend.
-    pub(super) fn tick(&mut self) -> (Progress, Vec<SnapshotPart>) {
+    pub(super) fn tick(&mut self) -> (TransferStatus, Vec<SnapshotPart>) {
         self.ticks += 1;
-        if self.ticks > PATIENCE_TICKS {
-            return (Progress::Stuck, Vec::new());
+        if self.ticks > TRANSFER_TIMEOUT_TICKS {
+            return (TransferStatus::Stuck, Vec::new());
         }
         let again = match self.ticks.is_multiple_of(RESEND_TICKS) {
             true => self.untaken.iter().cloned().collect(),
             false => Vec::new(),
         };
-        (Progress::Sending, again)
+        (TransferStatus::Sending, again)
     }
 }
 
 #[derive(Debug)]
-pub(super) struct Incoming {
+pub(super) struct SnapshotReceiver {
     from: NodeId,
     transfer: u64,
     next: u64,
@@ -121,7 +121,7 @@ pub(super) struct Incoming {
 
 /// A completely received table, with Raft's snapshot message.
 #[derive(Debug)]
-pub(super) struct Arrived {
+pub(super) struct ReceivedSnapshot {
     pub(super) table: Box<Table>,
     pub(super) message: Message,
 }
@@ -137,14 +137,14 @@ pub(super) enum PartError {
     Unknown,
 }
 
-impl Incoming {
+impl SnapshotReceiver {
     /// Handles a chunk. A new transfer replaces the current one. Returns the acknowledgement to send, and the
     /// table once it is complete.
     pub(super) fn take(
         current: &mut Option<Self>,
         from: NodeId,
         part: &SnapshotPart,
-    ) -> Result<(SnapshotTaken, Option<Arrived>), PartError> {
+    ) -> Result<(SnapshotTaken, Option<ReceivedSnapshot>), PartError> {
         let known = |incoming: &&mut Self| (incoming.from, incoming.transfer) == (from, part.transfer);
         if current.as_mut().filter(known).is_none() {
             if part.number != 0 {
@@ -169,7 +169,7 @@ impl Incoming {
         Ok((taken, arrived?))
     }
 
-    fn add(&mut self, part: &SnapshotPart) -> Result<Option<Arrived>, PartError> {
+    fn add(&mut self, part: &SnapshotPart) -> Result<Option<ReceivedSnapshot>, PartError> {
         if part.number != self.next {
             return Ok(None);
         }
@@ -184,18 +184,18 @@ impl Incoming {
         let message = <Message as prost::Message>::decode(part.message.as_slice())?;
         let restore = self.restore.take().unwrap_or_default();
         let table = Box::new(restore.finish()?);
-        Ok(Some(Arrived { table, message }))
+        Ok(Some(ReceivedSnapshot { table, message }))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{Bench, create};
+    use crate::testing::{TableFixture, create};
 
     /// Returns a sender for a table of about thirty chunks with a dummy Raft message, and the table's digest.
-    fn outgoing() -> (Outgoing, u64) {
-        let mut bench = Bench::new();
+    fn outgoing() -> (SnapshotSender, u64) {
+        let mut bench = TableFixture::new();
         for id in 0x0300..0x031e {
             let mut large = create(id);
             large.row.as_mut().expect("made with a row").unacknowledged[0].octets = vec![7; 300_000];
@@ -206,20 +206,23 @@ mod tests {
             ..Message::default()
         });
         let digest = bench.table.digest();
-        (Outgoing::new(9, Arc::new(bench.table.image()), message), digest)
+        (
+            SnapshotSender::new(9, Arc::new(bench.table.image()), message),
+            digest,
+        )
     }
 
     #[test]
-    fn parts_that_are_lost_doubled_and_late_make_the_same_table() {
+    fn transfer_survives_lost_duplicated_and_reordered_chunks() {
         let (mut outgoing, digest) = outgoing();
         let (mut incoming, mut arrived) = (None, None);
-        let mut sent: VecDeque<SnapshotPart> = outgoing.fill().into();
+        let mut sent: VecDeque<SnapshotPart> = outgoing.fill_window().into();
         assert_eq!(sent.len(), WINDOW, "no more than the window at first");
         let mut count = 0;
         let ended = loop {
             let Some(part) = sent.pop_front() else {
                 let (progress, again) = outgoing.tick();
-                assert_eq!(progress, Progress::Sending);
+                assert_eq!(progress, TransferStatus::Sending);
                 sent.extend(again);
                 continue;
             };
@@ -229,34 +232,35 @@ mod tests {
                 3 => sent.push_back(part.clone()),
                 _ => {}
             }
-            let (taken, table) = Incoming::take(&mut incoming, NodeId::new(1), &part).expect("a part");
+            let (taken, table) =
+                SnapshotReceiver::take(&mut incoming, NodeId::new(1), &part).expect("a part");
             assert!(arrived.is_none() || table.is_none(), "it arrives once");
             arrived = arrived.or(table);
-            match outgoing.taken(taken) {
-                Progress::Sending => sent.extend(outgoing.fill()),
+            match outgoing.handle_ack(taken) {
+                TransferStatus::Sending => sent.extend(outgoing.fill_window()),
                 ended => break ended,
             }
         };
-        assert_eq!(ended, Progress::Complete);
+        assert_eq!(ended, TransferStatus::Complete);
         let arrived = arrived.expect("complete");
         assert_eq!((arrived.table.digest(), arrived.message.to), (digest, 2));
     }
 
     #[test]
-    fn a_receiver_that_does_not_answer_is_given_up() {
+    fn transfer_to_an_unresponsive_receiver_times_out() {
         let (mut outgoing, _) = outgoing();
-        outgoing.fill();
-        let ticks = (1..).find(|_| outgoing.tick().0 == Progress::Stuck);
-        assert_eq!(ticks, Some(PATIENCE_TICKS + 1));
+        outgoing.fill_window();
+        let ticks = (1..).find(|_| outgoing.tick().0 == TransferStatus::Stuck);
+        assert_eq!(ticks, Some(TRANSFER_TIMEOUT_TICKS + 1));
     }
 
     #[test]
-    fn parts_of_nothing_known_and_parts_that_are_no_table_are_refused() {
+    fn unknown_and_malformed_chunks_are_rejected() {
         let (mut outgoing, _) = outgoing();
-        let parts = outgoing.fill();
+        let parts = outgoing.fill_window();
         let mut incoming = None;
         assert!(matches!(
-            Incoming::take(&mut incoming, NodeId::new(1), &parts[1]),
+            SnapshotReceiver::take(&mut incoming, NodeId::new(1), &parts[1]),
             Err(PartError::Unknown)
         ));
         let broken = SnapshotPart {
@@ -264,13 +268,13 @@ mod tests {
             ..parts[0].clone()
         };
         assert!(matches!(
-            Incoming::take(&mut incoming, NodeId::new(1), &broken),
+            SnapshotReceiver::take(&mut incoming, NodeId::new(1), &broken),
             Err(PartError::Restore(_))
         ));
         assert!(incoming.is_none(), "it begins again with the first part");
-        assert!(Incoming::take(&mut incoming, NodeId::new(1), &parts[0]).is_ok());
+        assert!(SnapshotReceiver::take(&mut incoming, NodeId::new(1), &parts[0]).is_ok());
         assert!(matches!(
-            Incoming::take(&mut incoming, NodeId::new(3), &parts[1]),
+            SnapshotReceiver::take(&mut incoming, NodeId::new(3), &parts[1]),
             Err(PartError::Unknown)
         ));
     }

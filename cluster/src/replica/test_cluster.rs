@@ -14,10 +14,10 @@ use crate::table::{RestoreError, TableImage};
 
 /// An in-memory log that survives a restart of its node.
 #[derive(Clone, Debug)]
-pub(super) struct SharedLog(Arc<Mutex<Kept>>);
+pub(super) struct SharedLog(Arc<Mutex<PersistedLog>>);
 
 #[derive(Debug)]
-struct Kept {
+struct PersistedLog {
     log: MemoryLog,
     /// Stored because `LogStore` returns it by reference.
     recovery: Recovery,
@@ -25,7 +25,7 @@ struct Kept {
 
 /// One process's handle to a [`SharedLog`].
 #[derive(Debug)]
-struct HeldLog {
+struct LogHandle {
     shared: SharedLog,
     snapshot: SnapshotMeta,
     recovery: Recovery,
@@ -33,19 +33,19 @@ struct HeldLog {
 
 impl SharedLog {
     fn new(entries_max: usize) -> Self {
-        Self(Arc::new(Mutex::new(Kept {
+        Self(Arc::new(Mutex::new(PersistedLog {
             log: MemoryLog::with_snapshots(entries_max),
             recovery: Recovery::default(),
         })))
     }
 
-    fn kept(&self) -> MutexGuard<'_, Kept> {
+    fn lock_log(&self) -> MutexGuard<'_, PersistedLog> {
         self.0.lock().expect("one thread")
     }
 
-    fn hold(&self) -> HeldLog {
-        let kept = self.kept();
-        HeldLog {
+    fn open_handle(&self) -> LogHandle {
+        let kept = self.lock_log();
+        LogHandle {
             shared: self.clone(),
             snapshot: kept.log.snapshot().clone(),
             recovery: kept.recovery.clone(),
@@ -53,16 +53,16 @@ impl SharedLog {
     }
 }
 
-impl HeldLog {
+impl LogHandle {
     fn change<R>(&mut self, change: impl FnOnce(&mut MemoryLog) -> R) -> R {
-        let mut kept = self.shared.kept();
+        let mut kept = self.shared.lock_log();
         let result = change(&mut kept.log);
         self.snapshot = kept.log.snapshot().clone();
         result
     }
 }
 
-impl LogStore for HeldLog {
+impl LogStore for LogHandle {
     fn bootstrap(&mut self, node_id: u64, members: &ConfState) -> Result<(), LogError> {
         self.change(|log| log.bootstrap(node_id, members))
     }
@@ -70,19 +70,19 @@ impl LogStore for HeldLog {
         &self.recovery
     }
     fn hard_state(&self) -> HardState {
-        self.shared.kept().log.hard_state()
+        self.shared.lock_log().log.hard_state()
     }
     fn snapshot(&self) -> &SnapshotMeta {
         &self.snapshot
     }
     fn last_index(&self) -> u64 {
-        self.shared.kept().log.last_index()
+        self.shared.lock_log().log.last_index()
     }
     fn term(&self, index: u64) -> Option<u64> {
-        self.shared.kept().log.term(index)
+        self.shared.lock_log().log.term(index)
     }
     fn entries(&self, low: u64, high: u64, octets_max: u64) -> Result<Vec<Entry>, LogError> {
-        self.shared.kept().log.entries(low, high, octets_max)
+        self.shared.lock_log().log.entries(low, high, octets_max)
     }
     fn append(&mut self, entries: &[Entry]) -> Result<(), LogError> {
         self.change(|log| log.append(entries))
@@ -94,10 +94,10 @@ impl LogStore for HeldLog {
         Ok(())
     }
     fn read_snapshot(&self, part: &mut dyn FnMut(&[u8]) -> Result<(), RestoreError>) -> Result<(), LogError> {
-        self.shared.kept().log.read_snapshot(part)
+        self.shared.lock_log().log.read_snapshot(part)
     }
     fn wants_snapshot(&self) -> bool {
-        self.shared.kept().log.wants_snapshot()
+        self.shared.lock_log().log.wants_snapshot()
     }
     fn begin_snapshot(&mut self, meta: SnapshotMeta, image: TableImage) -> Result<(), LogError> {
         self.change(|log| log.begin_snapshot(meta, image))
@@ -115,24 +115,24 @@ impl LogStore for HeldLog {
         false
     }
     fn sizes(&self) -> LogSizes {
-        self.shared.kept().log.sizes()
+        self.shared.lock_log().log.sizes()
     }
 }
 
 /// The sender, the receiver and the encoded message.
-type Sent = (u64, u64, Vec<u8>);
+type SentMessage = (u64, u64, Vec<u8>);
 
 /// Sent messages that have not been scheduled for delivery yet.
 #[derive(Clone, Debug, Default)]
-struct Wire(Arc<Mutex<Vec<Sent>>>);
+struct SendQueue(Arc<Mutex<Vec<SentMessage>>>);
 
 #[derive(Debug)]
-struct Port {
+struct TestTransport {
     from: u64,
-    wire: Wire,
+    wire: SendQueue,
 }
 
-impl Transport for Port {
+impl Transport for TestTransport {
     fn send(&mut self, to: NodeId, message: Vec<u8>) {
         self.wire
             .0
@@ -156,12 +156,12 @@ impl Random {
 }
 
 /// A cluster that runs in virtual time, in steps of 1 ms.
-pub(super) struct Net {
+pub(super) struct TestCluster {
     nodes: BTreeMap<u64, Replica>,
     logs: BTreeMap<u64, SharedLog>,
-    wire: Wire,
+    wire: SendQueue,
     /// Messages in flight, keyed by arrival time.
-    arriving: BTreeMap<(u64, u64), Sent>,
+    arriving: BTreeMap<(u64, u64), SentMessage>,
     /// Nodes that run but are partitioned from all others.
     pub(super) cut: BTreeSet<u64>,
     random: Random,
@@ -188,12 +188,12 @@ pub(super) struct Net {
     ended: Option<String>,
 }
 
-impl Net {
+impl TestCluster {
     pub(super) fn new(seed: u64, members: &[u64]) -> Self {
         let mut net = Self {
             nodes: BTreeMap::new(),
             logs: BTreeMap::new(),
-            wire: Wire::default(),
+            wire: SendQueue::default(),
             arriving: BTreeMap::new(),
             cut: BTreeSet::new(),
             random: Random(seed),
@@ -228,7 +228,8 @@ impl Net {
             boot: self.boots,
         };
         let wire = self.wire.clone();
-        let (replica, _) = Replica::open_with(config, log.hold(), Port { from: id, wire }).expect("opens");
+        let (replica, _) =
+            Replica::open_with(config, log.open_handle(), TestTransport { from: id, wire }).expect("opens");
         self.nodes.insert(id, replica);
     }
 
@@ -253,7 +254,7 @@ impl Net {
     }
 
     /// Runs until the condition holds. Returns the elapsed milliseconds.
-    pub(super) fn until(&mut self, what: &str, so: impl Fn(&Self) -> bool) -> u64 {
+    pub(super) fn run_until(&mut self, what: &str, so: impl Fn(&Self) -> bool) -> u64 {
         let from = self.ms;
         while !so(self) {
             assert!(self.ms - from < 20_000, "not within 20 s: {what}");
@@ -346,24 +347,24 @@ impl Net {
         followed.then_some(*leader.0)
     }
 
-    pub(super) fn elect(&mut self) -> u64 {
-        self.until("a leader", |net| net.leader().is_some());
+    pub(super) fn wait_for_leader(&mut self) -> u64 {
+        self.run_until("a leader", |net| net.leader().is_some());
         self.leader().expect("just seen")
     }
 
     /// Runs until the nodes `ids` agree on a leader. Other nodes may not have joined yet.
-    pub(super) fn until_leader_of(&mut self, ids: &[u64]) -> u64 {
+    pub(super) fn wait_for_leader_among(&mut self, ids: &[u64]) -> u64 {
         let leader = |net: &Self| {
             let leaders = ids.iter().map(|id| net.nodes[id].leadership().leader);
             let mut leaders: Vec<_> = leaders.collect();
             leaders.dedup();
             leaders[0].filter(|leader| leaders.len() == 1 && net.nodes[&leader.get()].leadership().is_self)
         };
-        self.until("a leader", |net| leader(net).is_some());
+        self.run_until("a leader", |net| leader(net).is_some());
         leader(self).expect("just seen").get()
     }
 
-    pub(super) fn have(&self, id: u64, members: &Members) -> bool {
+    pub(super) fn has_members(&self, id: u64, members: &Members) -> bool {
         self.nodes[&id].members() == *members
     }
 
@@ -371,7 +372,7 @@ impl Net {
         self.nodes[&id].is_caught_up()
     }
 
-    pub(super) fn all_use(&self, version: u32) -> bool {
+    pub(super) fn all_use_version(&self, version: u32) -> bool {
         self.nodes.values().all(|node| node.table().version() == version)
     }
 
@@ -380,7 +381,7 @@ impl Net {
     }
 
     /// Runs until a message causes a fatal error on the node. Returns the error text.
-    pub(super) fn until_final(&mut self, id: u64) -> String {
+    pub(super) fn run_until_fatal_error(&mut self, id: u64) -> String {
         let from = self.ms;
         self.tolerated = Some(id);
         while self.ended.is_none() {
@@ -398,16 +399,16 @@ impl Net {
         self.unanswered.contains(&token)
     }
 
-    pub(super) fn got_the_whole_table(&self, id: u64) -> bool {
+    pub(super) fn has_received_snapshot(&self, id: u64) -> bool {
         self.replaced.contains(&id)
     }
 
-    pub(super) fn all_have(&self, members: &Members) -> bool {
+    pub(super) fn all_have_members(&self, members: &Members) -> bool {
         self.nodes.values().all(|node| node.members() == *members)
     }
 
     /// Returns whether all nodes have the same applied index. If so, asserts that their tables are equal.
-    pub(super) fn agree(&self) -> bool {
+    pub(super) fn has_converged(&self) -> bool {
         let applied: BTreeSet<u64> = self.nodes.values().map(|node| node.table().applied()).collect();
         if applied.len() > 1 {
             return false;

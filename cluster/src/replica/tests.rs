@@ -30,7 +30,7 @@ fn verdicts(outputs: &[Output]) -> Vec<(u64, bool)> {
 }
 
 #[test]
-fn a_group_of_one_answers_at_once_and_in_order() {
+fn standalone_node_returns_results_immediately_and_in_order() {
     let mut replica = single(1, MemoryLog::new());
     assert!(replica.leadership().is_self, "elected without a tick");
     assert!(replica.is_caught_up());
@@ -109,7 +109,7 @@ fn table_time_follows_the_leaders_clock() {
 }
 
 #[test]
-fn a_log_of_another_past_answers_no_token() {
+fn replaying_the_log_after_a_restart_emits_no_output() {
     let folder = TempDir::new().expect("a folder");
     let mut replica = single(1, DiskLog::open(folder.path()).expect("opens"));
     replica.propose(1, take(0..256, 1, 1).into()).expect("room");
@@ -124,7 +124,7 @@ fn a_log_of_another_past_answers_no_token() {
     );
 }
 
-fn taken(outputs: &[Output]) -> usize {
+fn count_snapshots(outputs: &[Output]) -> usize {
     let snapshots = outputs
         .iter()
         .filter(|output| matches!(output, Output::SnapshotTaken { .. }));
@@ -164,12 +164,12 @@ fn restarts_keep_the_table() {
         let mut outputs = drain(&mut replica);
         // A background thread writes the snapshot. On a busy machine, that can take longer than one
         // iteration.
-        while is_last && snapshots + taken(&outputs) == 0 {
+        while is_last && snapshots + count_snapshots(&outputs) == 0 {
             std::thread::sleep(Duration::from_millis(1));
             replica.advance().expect("advances");
             outputs.extend(drain(&mut replica));
         }
-        snapshots += taken(&outputs);
+        snapshots += count_snapshots(&outputs);
         assert_eq!(verdicts(&outputs), verdicts(&drain(&mut steady)));
         let mut steady_table = steady.table().clone();
         // Each restart adds an internal Raft entry.
@@ -229,7 +229,7 @@ fn sessions_survive_in_snapshot_and_log() {
 }
 
 #[test]
-fn a_program_that_is_too_old_for_the_table_says_so() {
+fn unsupported_table_version_is_reported() {
     let mut replica = single(1, MemoryLog::new());
     let version = crate::limits::COMMAND_VERSION + 1;
     let raise = crate::commands::Raise { version };
@@ -244,7 +244,7 @@ fn a_program_that_is_too_old_for_the_table_says_so() {
 }
 
 #[test]
-fn a_single_node_raises_the_version_by_itself() {
+fn standalone_node_raises_the_table_version_automatically() {
     let mut replica = single(1, MemoryLog::new());
     assert_eq!(replica.table().version(), 1);
     for tick in 0..=crate::limits::MAINTENANCE_TICKS {
@@ -256,7 +256,7 @@ fn a_single_node_raises_the_version_by_itself() {
 }
 
 #[test]
-fn compaction_leaves_in_the_files_only_what_the_table_has() {
+fn compaction_erases_data_that_is_not_in_the_table() {
     let folder = TempDir::new().expect("a folder");
     let options = DiskLogOptions {
         segment_octets: 64 * 1024,

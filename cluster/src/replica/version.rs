@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_new_table_passes_the_version_ceiling() {
+    fn only_a_new_table_exceeds_the_version_ceiling() {
         use VersionCeiling::{AfterFirstRaise, At, Unlimited};
         assert_eq!(
             versions([At(5), AfterFirstRaise(9), At(7), Unlimited]),

@@ -11,7 +11,7 @@ use std::time::Duration;
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::TunnelId;
 
-use super::outbox_eviction::Debts;
+use super::outbox_eviction::EvictionIndex;
 use crate::commands::{FinalTraffic, StopTime};
 use crate::limits::{MOST_OWED_FROM, outbox_max};
 use crate::records::{AccountingKind, AccountingOwed, SessionRow, SocketAddress, Traffic, TunnelRow};
@@ -49,7 +49,7 @@ pub struct Owed {
 
 /// A Start or Stop that enters the outbox if its change is accepted.
 #[derive(Debug)]
-pub(crate) struct Event {
+pub(crate) struct AccountingEvent {
     pub(crate) kind: AccountingKind,
     pub(crate) session: Arc<SessionRow>,
     pub(crate) terminate_cause: u32,
@@ -57,7 +57,7 @@ pub(crate) struct Event {
 
 /// The time of an event on each of the table's clocks.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Moment {
+pub(crate) struct EventTime {
     pub(crate) now_ms: u64,
     pub(crate) elapsed_ms: u64,
     pub(crate) unix_s: u64,
@@ -67,7 +67,7 @@ pub(crate) struct Moment {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Outbox {
     records: BTreeMap<u64, Arc<Owed>>,
-    debts: Debts,
+    debts: EvictionIndex,
     pub(crate) next: u64,
     pub(crate) dropped: u64,
 }
@@ -77,11 +77,11 @@ impl Outbox {
     /// for that field.
     pub(crate) fn push(
         &mut self,
-        event: Event,
+        event: AccountingEvent,
         tunnel: TunnelId,
         row: &TunnelRow,
         local: Option<SocketAddress>,
-        now: Moment,
+        now: EventTime,
     ) -> u64 {
         let sequence = self.next;
         self.next += 1;
@@ -119,14 +119,14 @@ impl Outbox {
     /// If the outbox exceeds its limit, drops one record, counts it and returns its sequence number. The
     /// table version determines the limit, and whether the victim is the oldest record overall or the oldest
     /// of the line with the most records.
-    pub(crate) fn make_room(&mut self, version: u32) -> Option<u64> {
+    pub(crate) fn evict_if_full(&mut self, version: u32) -> Option<u64> {
         if self.records.len() <= outbox_max(version) {
             return None;
         }
         let oldest = self.records.keys().next().copied();
         let dropped = self
             .debts
-            .first_to_go()
+            .next_to_evict()
             .filter(|_| version >= MOST_OWED_FROM)
             .or(oldest)?;
         self.remove(dropped);
@@ -239,7 +239,7 @@ mod tests {
 
     /// Returns an outbox that is one record over its limit. Each user has one record, except for a redialling
     /// user with 101.
-    fn full() -> Outbox {
+    fn overfull_outbox() -> Outbox {
         let mut outbox = Outbox::default();
         for sequence in 0..=OUTBOX_MAX as u64 {
             let user = match sequence {
@@ -252,28 +252,28 @@ mod tests {
     }
 
     #[test]
-    fn who_owes_most_loses_first_and_then_the_oldest() {
-        let mut outbox = full();
-        assert_eq!(outbox.make_room(crate::limits::MASS_REDIAL_FROM), None);
-        assert_eq!(outbox.make_room(MOST_OWED_FROM), Some(1_000));
-        assert_eq!((outbox.make_room(MOST_OWED_FROM), outbox.dropped), (None, 1));
+    fn evicts_from_the_line_with_most_records_then_the_oldest() {
+        let mut outbox = overfull_outbox();
+        assert_eq!(outbox.evict_if_full(crate::limits::MASS_REDIAL_FROM), None);
+        assert_eq!(outbox.evict_if_full(MOST_OWED_FROM), Some(1_000));
+        assert_eq!((outbox.evict_if_full(MOST_OWED_FROM), outbox.dropped), (None, 1));
         let next = OUTBOX_MAX as u64 + 1;
         for more in 0..100 {
             outbox.insert(record(next + more, &format!("new {more}")));
         }
-        let lost: Vec<u64> = std::iter::from_fn(|| outbox.make_room(MOST_OWED_FROM)).collect();
+        let lost: Vec<u64> = std::iter::from_fn(|| outbox.evict_if_full(MOST_OWED_FROM)).collect();
         let expected: Vec<u64> = (1_001..1_100).chain([0]).collect();
         assert_eq!(lost, expected, "his last one counts like everybody's");
         assert_eq!(outbox.records.len(), OUTBOX_MAX);
     }
 
     #[test]
-    fn while_a_member_does_not_know_better_the_oldest_is_lost() {
-        assert_eq!(full().make_room(MOST_OWED_FROM - 1), Some(0));
+    fn older_table_version_evicts_the_oldest_record() {
+        assert_eq!(overfull_outbox().evict_if_full(MOST_OWED_FROM - 1), Some(0));
     }
 
     #[test]
-    fn nobody_owes_what_was_delivered() {
+    fn delivered_records_leave_the_eviction_index() {
         let mut outbox = Outbox::default();
         outbox.insert(record(1, "ann"));
         outbox.insert(record(2, "ann"));
@@ -281,8 +281,8 @@ mod tests {
         outbox.remove(1);
         outbox.remove(1);
         outbox.remove(2);
-        assert_eq!(outbox.debts.first_to_go(), Some(3));
+        assert_eq!(outbox.debts.next_to_evict(), Some(3));
         outbox.remove(3);
-        assert_eq!(outbox.debts.first_to_go(), None);
+        assert_eq!(outbox.debts.next_to_evict(), None);
     }
 }

@@ -1,6 +1,6 @@
 //! Index of assigned and released addresses, which detects conflicts and enforces the hold-down.
 //!
-//! Addresses and prefixes of both families are ranges (spans) of 128-bit numbers, with IPv4 as IPv4-mapped
+//! Addresses and prefixes of both families are ranges (spans) of 128-bit numbers, with IPv4-mapped
 //! IPv6. Assigned and released ranges never overlap, so one ordered map holds both.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,12 +22,12 @@ const SPANS_PER_LOOKUP: usize = 32;
 
 /// An inclusive range of addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Span {
+pub(crate) struct AddressRange {
     pub(crate) first: u128,
     pub(crate) last: u128,
 }
 
-impl Span {
+impl AddressRange {
     /// Converts a prefix, ignoring its host bits. Returns `None` for an invalid prefix, and for an IPv6
     /// prefix that overlaps the IPv4-mapped range.
     pub(crate) fn of(prefix: &Prefix) -> Option<Self> {
@@ -77,19 +77,19 @@ pub(crate) struct Holder {
 
 /// The state of an address range. It is kept small, because a dual-stack session has three.
 #[derive(Clone, Debug)]
-enum Use {
+enum RangeState {
     Held { holder: Holder, host_bits: u8 },
     Released(Arc<Release>),
 }
 
 /// All assigned and released address ranges. Changes can be rolled back to the last `commit`.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Spans {
-    uses: BTreeMap<u128, Use>,
+pub(crate) struct AddressIndex {
+    uses: BTreeMap<u128, RangeState>,
     /// The released ranges, oldest release first.
     released: BTreeSet<(u64, u128)>,
     /// Undo log: the previous value of each entry that was changed since the last `commit`.
-    journal: Vec<(u128, Option<Use>)>,
+    journal: Vec<(u128, Option<RangeState>)>,
     /// Disables the conflict check. The simulation must detect this planted bug.
     pub(crate) unchecked: bool,
 }
@@ -97,7 +97,7 @@ pub(crate) struct Spans {
 /// A released address range, with its release time and last user.
 #[derive(Clone, Debug)]
 pub(crate) struct Release {
-    pub(crate) span: Span,
+    pub(crate) span: AddressRange,
     pub(crate) since_ms: u64,
     /// Empty if the last user is not known.
     pub(crate) user: Arc<[u8]>,
@@ -105,7 +105,7 @@ pub(crate) struct Release {
 
 impl Release {
     /// Returns the remaining hold-down, during which only the last user can get the range.
-    pub(crate) fn rest_left_ms(&self, now_ms: u64) -> u64 {
+    pub(crate) fn hold_down_left_ms(&self, now_ms: u64) -> u64 {
         (self.since_ms + ADDRESS_REST_MS + TABLE_TIME_STEP_MS).saturating_sub(now_ms)
     }
 }
@@ -113,19 +113,20 @@ impl Release {
 /// Builds the index from a snapshot. Sorting the ranges once is several times faster than inserting each, and
 /// gives a more compact map.
 #[derive(Debug, Default)]
-pub(crate) struct Unsorted(Vec<(u128, Use)>);
+pub(crate) struct AddressIndexBuilder(Vec<(u128, RangeState)>);
 
-impl Unsorted {
-    pub(crate) fn hold(&mut self, span: Span, holder: Holder) {
-        self.0.push((span.first, Use::held(span, holder)));
+impl AddressIndexBuilder {
+    pub(crate) fn hold(&mut self, span: AddressRange, holder: Holder) {
+        self.0.push((span.first, RangeState::held(span, holder)));
     }
 
     pub(crate) fn release(&mut self, release: Release) {
-        self.0.push((release.span.first, Use::Released(release.into())));
+        self.0
+            .push((release.span.first, RangeState::Released(release.into())));
     }
 
     /// Builds the index. Fails if two ranges overlap.
-    pub(crate) fn sort(mut self) -> Result<Spans, &'static str> {
+    pub(crate) fn sort(mut self) -> Result<AddressIndex, &'static str> {
         self.0.sort_unstable_by_key(|(first, _)| *first);
         for [(first, one), (next, other)] in self.0.array_windows() {
             if one.last(*first) >= *next {
@@ -139,16 +140,16 @@ impl Unsorted {
             .0
             .iter()
             .filter_map(|(first, found)| Some((found.release()?.since_ms, *first)));
-        Ok(Spans {
+        Ok(AddressIndex {
             released: released.collect(),
             uses: self.0.into_iter().collect(),
-            ..Spans::default()
+            ..AddressIndex::default()
         })
     }
 }
 
-impl Use {
-    fn held(span: Span, holder: Holder) -> Self {
+impl RangeState {
+    fn held(span: AddressRange, holder: Holder) -> Self {
         let host_bits = (span.last - span.first).count_ones() as u8;
         Self::Held { holder, host_bits }
     }
@@ -175,11 +176,11 @@ impl Use {
     }
 }
 
-impl Spans {
+impl AddressIndex {
     /// Assigns `span` to `holder`, unless it is in use or in hold-down for another user.
     pub(crate) fn take(
         &mut self,
-        span: Span,
+        span: AddressRange,
         holder: Holder,
         user: Option<&[u8]>,
         now_ms: u64,
@@ -188,16 +189,16 @@ impl Spans {
         let mut freed = Vec::new();
         for (&first, found) in self.overlapping(span) {
             match found {
-                Use::Held { .. } if self.unchecked => freed.push(first),
-                Use::Held { holder: by, .. } => {
+                RangeState::Held { .. } if self.unchecked => freed.push(first),
+                RangeState::Held { holder: by, .. } => {
                     return Err(AddressRefusal::Taken {
                         tunnel: by.tunnel,
                         session: by.session,
                     });
                 }
-                Use::Released(release) => {
+                RangeState::Released(release) => {
                     let same_user = release.span == span && user == Some(&release.user);
-                    if !same_user && !rested(release.since_ms, now_ms) && !self.unchecked {
+                    if !same_user && !hold_down_expired(release.since_ms, now_ms) && !self.unchecked {
                         return Err(AddressRefusal::Resting);
                     }
                     freed.push(first);
@@ -210,21 +211,21 @@ impl Spans {
             self.set(first, None);
         }
         if needs_room {
-            self.forget_one(now_ms)?;
+            self.evict_oldest_release_if_full(now_ms)?;
         }
-        self.set(span.first, Some(Use::held(span, holder)));
+        self.set(span.first, Some(RangeState::held(span, holder)));
         Ok(())
     }
 
     /// Releases `span` and starts its hold-down. Does nothing unless it is assigned to `holder`.
-    pub(crate) fn release(&mut self, span: Span, holder: Holder, user: Option<&[u8]>, now_ms: u64) {
-        if self.uses.get(&span.first).and_then(Use::holder) == Some(holder) {
+    pub(crate) fn release(&mut self, span: AddressRange, holder: Holder, user: Option<&[u8]>, now_ms: u64) {
+        if self.uses.get(&span.first).and_then(RangeState::holder) == Some(holder) {
             let release = Release {
                 span,
                 since_ms: now_ms,
                 user: user.unwrap_or_default().into(),
             };
-            self.set(span.first, Some(Use::Released(release.into())));
+            self.set(span.first, Some(RangeState::Released(release.into())));
         }
     }
 
@@ -242,7 +243,10 @@ impl Spans {
 
     /// The session that holds an address.
     pub(crate) fn holder(&self, address: IpAddr) -> Option<Holder> {
-        self.overlapping(Span::of_address(address)).next()?.1.holder()
+        self.overlapping(AddressRange::of_address(address))
+            .next()?
+            .1
+            .holder()
     }
 
     /// Returns all released ranges, oldest release first.
@@ -261,7 +265,7 @@ impl Spans {
             return releases;
         }
         let mut releases = Vec::with_capacity(self.released.len());
-        releases.extend(self.uses.values().filter_map(Use::release));
+        releases.extend(self.uses.values().filter_map(RangeState::release));
         releases
     }
 
@@ -270,9 +274,9 @@ impl Spans {
     /// command's result changes.
     pub(crate) fn erase_users(&mut self, now_ms: u64, erases: impl Fn(&[u8], u64) -> bool) {
         for found in self.uses.values_mut() {
-            if let Use::Released(release) = found
+            if let RangeState::Released(release) = found
                 && !release.user.is_empty()
-                && rested(release.since_ms, now_ms)
+                && hold_down_expired(release.since_ms, now_ms)
                 && erases(&release.user, now_ms - release.since_ms)
             {
                 Arc::make_mut(release).user = Arc::default();
@@ -281,12 +285,12 @@ impl Spans {
     }
 
     /// Ensures that there is a slot for one more released range, so that releasing never fails.
-    fn forget_one(&mut self, now_ms: u64) -> Result<(), AddressRefusal> {
+    fn evict_oldest_release_if_full(&mut self, now_ms: u64) -> Result<(), AddressRefusal> {
         if self.released.len() < RELEASES_MAX {
             return Ok(());
         }
         match self.released.first() {
-            Some(&(since, first)) if rested(since, now_ms) => {
+            Some(&(since, first)) if hold_down_expired(since, now_ms) => {
                 self.set(first, None);
                 Ok(())
             }
@@ -296,7 +300,7 @@ impl Spans {
 
     /// Returns the entries that overlap `span`. Entries are disjoint, so at most one of them starts before
     /// `span`.
-    fn overlapping(&self, span: Span) -> impl Iterator<Item = (&u128, &Use)> {
+    fn overlapping(&self, span: AddressRange) -> impl Iterator<Item = (&u128, &RangeState)> {
         let before = self
             .uses
             .range(..span.first)
@@ -305,13 +309,13 @@ impl Spans {
         before.into_iter().chain(self.uses.range(span.first..=span.last))
     }
 
-    fn set(&mut self, first: u128, now: Option<Use>) {
+    fn set(&mut self, first: u128, now: Option<RangeState>) {
         let before = self.put(first, now);
         self.journal.push((first, before));
     }
 
-    fn put(&mut self, first: u128, now: Option<Use>) -> Option<Use> {
-        let place = |found: &Option<Use>| Some((found.as_ref()?.release()?.since_ms, first));
+    fn put(&mut self, first: u128, now: Option<RangeState>) -> Option<RangeState> {
+        let place = |found: &Option<RangeState>| Some((found.as_ref()?.release()?.since_ms, first));
         let new_place = place(&now);
         let before = match now {
             Some(now) => self.uses.insert(first, now),
@@ -329,7 +333,7 @@ fn host_mask(host_bits: u32) -> u128 {
     1u128.checked_shl(host_bits).map_or(u128::MAX, |size| size - 1)
 }
 
-fn rested(since_ms: u64, now_ms: u64) -> bool {
+fn hold_down_expired(since_ms: u64, now_ms: u64) -> bool {
     now_ms.saturating_sub(since_ms) >= ADDRESS_REST_MS + TABLE_TIME_STEP_MS
 }
 
@@ -345,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn prefixes_and_spans_convert_both_ways() {
+    fn prefix_round_trips_through_address_range() {
         for (address, length) in [
             ("192.0.2.0", 24),
             ("192.0.2.7", 32),
@@ -353,16 +357,16 @@ mod tests {
             ("::1", 128),
         ] {
             let prefix = prefix(address, length);
-            assert_eq!(Span::of(&prefix).expect("a span").to_prefix(), prefix);
+            assert_eq!(AddressRange::of(&prefix).expect("a span").to_prefix(), prefix);
         }
     }
 
     #[test]
-    fn what_is_no_prefix_has_no_span() {
-        assert_eq!(Span::of(&prefix("192.0.2.1", 33)), None);
-        assert_eq!(Span::of(&prefix("::", 0)), None, "reaches into IPv4");
+    fn invalid_prefix_has_no_address_range() {
+        assert_eq!(AddressRange::of(&prefix("192.0.2.1", 33)), None);
+        assert_eq!(AddressRange::of(&prefix("::", 0)), None, "reaches into IPv4");
         assert_eq!(
-            Span::of(&Prefix {
+            AddressRange::of(&Prefix {
                 address: vec![1, 2, 3],
                 length: 24
             }),
@@ -371,17 +375,17 @@ mod tests {
     }
 
     #[test]
-    fn a_subscriber_gets_an_address_back_however_many_are_in_hold_down() {
+    fn subscriber_regains_its_address_when_the_hold_down_list_is_full() {
         let holder = Holder {
             tunnel: TunnelId::new(1).expect("not zero"),
             session: SessionId::new(1).expect("not zero"),
         };
-        let (mut spans, user) = (Spans::default(), Arc::<[u8]>::from(&b"ada"[..]));
+        let (mut spans, user) = (AddressIndex::default(), Arc::<[u8]>::from(&b"ada"[..]));
         for first in 1..=RELEASES_MAX as u128 + 2 {
             spans.put(
                 first,
-                Some(Use::Released(Arc::new(Release {
-                    span: Span { first, last: first },
+                Some(RangeState::Released(Arc::new(Release {
+                    span: AddressRange { first, last: first },
                     since_ms: 0,
                     user: user.clone(),
                 }))),
@@ -389,7 +393,13 @@ mod tests {
         }
         let mut take = |first, version| {
             spans.rollback();
-            spans.take(Span { first, last: first }, holder, Some(&user), 0, version)
+            spans.take(
+                AddressRange { first, last: first },
+                holder,
+                Some(&user),
+                0,
+                version,
+            )
         };
         assert_eq!(take(7, MASS_REDIAL_FROM - 1), Err(AddressRefusal::Full));
         assert_eq!(take(7, MASS_REDIAL_FROM), Ok(()));
@@ -397,14 +407,14 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_with_overlapping_spans_is_refused() {
+    fn snapshot_with_overlapping_addresses_is_refused() {
         let holder = Holder {
             tunnel: TunnelId::new(1).expect("not zero"),
             session: SessionId::new(1).expect("not zero"),
         };
-        let span = |address, length| Span::of(&prefix(address, length)).expect("a span");
+        let span = |address, length| AddressRange::of(&prefix(address, length)).expect("a span");
         let sorted = |held, released| {
-            let mut spans = Unsorted::default();
+            let mut spans = AddressIndexBuilder::default();
             spans.hold(span(held, 128), holder);
             spans.release(Release {
                 span: span(released, 64),
@@ -431,9 +441,9 @@ mod tests {
             tunnel: TunnelId::new(n).expect("not zero"),
             session: SessionId::new(1).expect("not zero"),
         };
-        let mut spans = Spans::default();
-        let wide = Span::of(&prefix("2001:db8::", 56)).expect("a span");
-        let narrow = Span::of(&prefix("2001:db8:0:1::", 64)).expect("a span");
+        let mut spans = AddressIndex::default();
+        let wide = AddressRange::of(&prefix("2001:db8::", 56)).expect("a span");
+        let narrow = AddressRange::of(&prefix("2001:db8:0:1::", 64)).expect("a span");
         spans.take(wide, holder(1), None, 0, 1).expect("free");
         assert!(matches!(
             spans.take(narrow, holder(2), None, 0, 1),

@@ -46,7 +46,7 @@ impl Table {
             .map(|command| {
                 let first = effects.len();
                 panics::note_command(index, &command, first);
-                let judged = self.judge(origin, command, effects);
+                let judged = self.apply_command(origin, command, effects);
                 table_panic::strike("apply", effects[first..].iter().filter_map(changed_user));
                 judged.map_or_else(Verdict::Refused, |()| Verdict::Accepted { index })
             })
@@ -61,7 +61,7 @@ impl Table {
         self.applied = self.applied.max(index);
     }
 
-    fn judge(
+    fn apply_command(
         &mut self,
         origin: u64,
         command: ExtendedCommand,
@@ -120,10 +120,10 @@ impl Table {
         let id = row.id().ok_or(Refusal::Malformed("no tunnel ID"))?;
         self.check_epoch(id, Life::new(create.life))?;
         if let Some(tunnel) = self.tunnels.get(&id) {
-            return already_created(&tunnel.row, &row, create.life);
+            return check_duplicate_creation(&tunnel.row, &row, create.life);
         }
         if let Some(&since) = self.resting.get(&id)
-            && !id_rested(since, self.now_ms)
+            && !id_hold_down_expired(since, self.now_ms)
         {
             return Err(Refusal::IdResting(id.get()));
         }
@@ -186,7 +186,7 @@ impl Table {
         let Some(tunnel) = self.tunnels.get(&id) else {
             return Ok(());
         };
-        self.check_life(&tunnel.row, Life::new(remove.life))?;
+        self.check_generation(&tunnel.row, Life::new(remove.life))?;
         if tunnel.row.state() != TunnelState::Closed {
             return Err(Refusal::Malformed("the tunnel is not closed"));
         }
@@ -198,7 +198,7 @@ impl Table {
         self.resting.insert(id, self.now_ms);
         effects.push(Effect::TunnelRemoved {
             tunnel: id,
-            free_from_ms: rested_from(self.now_ms),
+            free_from_ms: id_hold_down_end(self.now_ms),
         });
         Ok(())
     }
@@ -229,14 +229,19 @@ impl Table {
         self.now_ms += step;
         self.unix_s = tick.unix_s;
         let now_ms = self.now_ms;
-        self.resting.retain(|_, since| !id_rested(*since, now_ms));
+        self.resting
+            .retain(|_, since| !id_hold_down_expired(*since, now_ms));
         // Expire session IDs once per tick instead of on each change, because a busy tunnel has thousands in
         // hold-down.
         for tunnel in self.tunnels.values_mut() {
-            if tunnel.resting.values().any(|since| id_rested(*since, now_ms)) {
+            if tunnel
+                .resting
+                .values()
+                .any(|since| id_hold_down_expired(*since, now_ms))
+            {
                 Arc::make_mut(tunnel)
                     .resting
-                    .retain(|_, since| !id_rested(*since, now_ms));
+                    .retain(|_, since| !id_hold_down_expired(*since, now_ms));
             }
         }
     }
@@ -338,7 +343,7 @@ impl Table {
     }
 
     /// Checks that `life` is the generation that may change the row.
-    pub(super) fn check_life(&self, row: &TunnelRow, life: Life) -> Result<(), Refusal> {
+    pub(super) fn check_generation(&self, row: &TunnelRow, life: Life) -> Result<(), Refusal> {
         let current = self.current_life(row);
         match life == current || is_planted(Bug::EpochUnchecked) {
             true => Ok(()),
@@ -365,7 +370,7 @@ fn changed_user(effect: &Effect) -> Option<&[u8]> {
 }
 
 /// Accepts a duplicate of the command that created `row`. Refuses any other, because the tunnel ID is in use.
-fn already_created(row: &TunnelRow, asked: &TunnelRow, life: u64) -> Result<(), Refusal> {
+fn check_duplicate_creation(row: &TunnelRow, asked: &TunnelRow, life: u64) -> Result<(), Refusal> {
     let same = row.life == life
         && row.created_ms == asked.created_ms
         && row.peer_tunnel_id == asked.peer_tunnel_id
@@ -424,11 +429,11 @@ pub(super) fn peer_key(row: &TunnelRow) -> Option<PeerKey> {
     has_id.then_some((peer, row.peer_tunnel_id))
 }
 
-pub(super) fn id_rested(since_ms: u64, now_ms: u64) -> bool {
-    now_ms >= rested_from(since_ms)
+pub(super) fn id_hold_down_expired(since_ms: u64, now_ms: u64) -> bool {
+    now_ms >= id_hold_down_end(since_ms)
 }
 
 /// Returns when an ID that was released at `since_ms` may be reused.
-pub(super) fn rested_from(since_ms: u64) -> u64 {
+pub(super) fn id_hold_down_end(since_ms: u64) -> u64 {
     since_ms + ID_REST_MS + TABLE_TIME_STEP_MS
 }

@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     impl Shares {
-        fn carry_out(&mut self, moves: &BTreeMap<Group, NodeId>) {
+        fn apply_moves(&mut self, moves: &BTreeMap<Group, NodeId>) {
             for (group, owner) in &mut self.ranked {
                 assert_ne!(moves.get(group), Some(&*owner), "a move changes the owner");
                 *owner = moves.get(group).copied().unwrap_or(*owner);
@@ -108,12 +108,12 @@ mod tests {
     }
 
     #[test]
-    fn the_result_of_a_drain_is_fixed() {
+    fn drain_result_is_stable() {
         let nodes: Vec<_> = NodeId::each([3, 1, 2]);
         let owners = |moves: BTreeMap<Group, NodeId>| Vec::from_iter(moves.values().map(|node| node.get()));
         let mut shares = Shares::new(|_| NodeId::NONE, []);
         let first = shares.drain(NodeId::NONE, &nodes);
-        shares.carry_out(&first);
+        shares.apply_moves(&first);
         assert_eq!(owners(first), [vec![1; 86], vec![2; 85], vec![3; 85]].concat());
         assert_eq!(
             owners(shares.drain(NodeId::new(2), &nodes)),
@@ -124,7 +124,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn shares_stay_even_and_tied_groups_together_while_nodes_come_and_go(toggled in prop::collection::vec(1..=9_u64, 1..40)) {
+        fn membership_changes_keep_shares_even_and_tied_groups_together(toggled in prop::collection::vec(1..=9_u64, 1..40)) {
             let mut nodes = vec![NodeId::new(1)];
             let mut shares = Shares::new(|_| nodes[0], [77, 255].map(Group::new));
             for node in toggled.into_iter().map(NodeId::new) {
@@ -141,7 +141,7 @@ mod tests {
                 } else {
                     continue;
                 };
-                shares.carry_out(&moves);
+                shares.apply_moves(&moves);
                 shares.assert_even(&nodes);
                 let holder = shares.ranked[0].1;
                 prop_assert_eq!(&shares.ranked[..3], &[0, 77, 255].map(|group| (Group::new(group), holder)));
@@ -157,7 +157,7 @@ mod tests {
             let can_stay = counts.values().map(|owned| least.min(*owned)).sum::<usize>() + larger;
             let moves = shares.rebalance(&nodes);
             prop_assert_eq!(moves.len(), Group::COUNT - can_stay);
-            shares.carry_out(&moves);
+            shares.apply_moves(&moves);
             shares.assert_even(&nodes);
         }
     }

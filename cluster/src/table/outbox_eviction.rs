@@ -12,14 +12,14 @@ use super::accounting_outbox::Owed;
 
 /// The pending accounting records, indexed by subscriber line.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Debts {
+pub(super) struct EvictionIndex {
     /// The sequence numbers of each line's records.
     lines: BTreeMap<u64, BTreeSet<u64>>,
     /// The lines, sorted by their number of records. On a tie, the line with the oldest record sorts last.
     sizes: BTreeSet<(usize, Reverse<u64>, u64)>,
 }
 
-impl Debts {
+impl EvictionIndex {
     pub(super) fn add(&mut self, owed: &Owed) {
         self.change(owed, |records| records.insert(owed.sequence));
     }
@@ -29,12 +29,12 @@ impl Debts {
     }
 
     /// Returns the oldest record of the line with the most records.
-    pub(super) fn first_to_go(&self) -> Option<u64> {
+    pub(super) fn next_to_evict(&self) -> Option<u64> {
         self.sizes.last().map(|(_, Reverse(oldest), _)| *oldest)
     }
 
     fn change(&mut self, owed: &Owed, change: impl FnOnce(&mut BTreeSet<u64>) -> bool) {
-        let line = line(owed);
+        let line = subscriber_line_key(owed);
         let records = self.lines.entry(line).or_default();
         let size = |records: &BTreeSet<u64>| Some((records.len(), Reverse(*records.first()?), line));
         if let Some(before) = size(records) {
@@ -50,7 +50,7 @@ impl Debts {
 
 /// Identifies a subscriber line by hashing the LAC address, calling number and user name. The hasher has no
 /// random key, so all members get the same value.
-fn line(owed: &Owed) -> u64 {
+fn subscriber_line_key(owed: &Owed) -> u64 {
     let mut hasher = DefaultHasher::new();
     let lac = owed.peer.as_ref().map(|peer| &peer.ip);
     (lac, &owed.session.calling_number, owed.session.user()).hash(&mut hasher);

@@ -56,7 +56,7 @@ impl Table {
             .collect();
         self.check_epochs(&given)?;
         self.incarnations.insert(node, incarnation);
-        self.give(&given, effects);
+        self.set_owners(&given, effects);
         Ok(())
     }
 
@@ -97,7 +97,7 @@ impl Table {
             .map(|(group, node)| (group, (node, self.incarnations[&node])))
             .collect();
         self.check_epochs(&given)?;
-        self.give(&given, effects);
+        self.set_owners(&given, effects);
         Ok(())
     }
 
@@ -110,7 +110,7 @@ impl Table {
             .map(|group| (group, (node, incarnation)))
             .collect();
         self.check_epochs(&given)?;
-        self.give(&given, effects);
+        self.set_owners(&given, effects);
         Ok(())
     }
 
@@ -125,7 +125,7 @@ impl Table {
     }
 
     /// Sets the owners and increments the epochs. A group that already has the given owner keeps its epoch.
-    fn give(&mut self, given: &[(Group, Owner)], effects: &mut Vec<Effect>) {
+    fn set_owners(&mut self, given: &[(Group, Owner)], effects: &mut Vec<Effect>) {
         for &(group, (owner, incarnation)) in given {
             let ownership = &mut self.groups[group.index()];
             if (ownership.owner, ownership.incarnation) == (owner, incarnation) {

@@ -6,7 +6,7 @@ use holdfast_protocol::{Group, TunnelId};
 use proptest::prelude::*;
 use prost::Message;
 
-use super::address_index::Span;
+use super::address_index::AddressRange;
 use super::{Effect, Ownership, Restore, Table, Verdict};
 use crate::commands::command::Kind;
 use crate::commands::{
@@ -254,7 +254,7 @@ fn proposer(table: &Table, command: &Command) -> u64 {
     table.ownership(Group::new((tunnel >> 8) as u8)).owner.get()
 }
 
-fn nothing_is_held_twice(table: &Table) {
+fn assert_ids_and_addresses_unique(table: &Table) {
     let (mut spans, mut sessions) = (BTreeSet::new(), 0);
     let mut half_open = BTreeSet::new();
     for (id, tunnel) in table.tunnels() {
@@ -269,7 +269,7 @@ fn nothing_is_held_twice(table: &Table) {
             sessions += 1;
             for prefix in row.ppp.iter().flat_map(|ppp| &ppp.addresses) {
                 assert!(
-                    spans.insert(Span::of(prefix).expect("a span")),
+                    spans.insert(AddressRange::of(prefix).expect("a span")),
                     "an address twice"
                 );
                 let holder = table.holder(prefix.ip().expect("an address"));
@@ -288,7 +288,7 @@ proptest! {
     fn ids_and_addresses_are_unique_and_revisions_never_skip(steps in proptest::collection::vec(step(), 1..80)) {
         let mut revisions: BTreeMap<u16, u64> = BTreeMap::new();
         run(&steps, |table, command, verdict, effects| {
-            nothing_is_held_twice(table);
+            assert_ids_and_addresses_unique(table);
             if !verdict.is_accepted() {
                 assert!(effects.is_empty(), "refused means unchanged");
             }
@@ -349,7 +349,7 @@ proptest! {
     }
 
     #[test]
-    fn any_octets_are_judged_without_a_panic(octets in proptest::collection::vec(any::<u8>(), 0..200)) {
+    fn arbitrary_bytes_cause_no_panic(octets in proptest::collection::vec(any::<u8>(), 0..200)) {
         let mut table = Table::new();
         if let Ok(batch) = CommandBatch::decode(octets.as_slice()) {
             table.apply(1, batch, &mut Vec::new());

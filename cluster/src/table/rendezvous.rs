@@ -47,14 +47,14 @@ mod tests {
     }
 
     #[test]
-    fn the_score_is_what_it_always_was() {
+    fn score_function_is_stable() {
         // The first output of SplitMix64 with seed 0.
         assert_eq!(mix(0), 0xe220_a839_7b1d_cdaf);
         assert_eq!(score(Group::new(0), NodeId::new(1)), mix(mix(1)));
     }
 
     #[test]
-    fn nobody_gets_too_much() {
+    fn groups_are_distributed_roughly_evenly() {
         for first in (1..=60).step_by(3) {
             let shares = shares(&[NodeId::new(first), NodeId::new(first + 1), NodeId::new(first + 2)]);
             assert_eq!(shares.len(), 3);
@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_groups_of_a_node_that_goes_move_and_they_spread() {
+    fn only_a_removed_nodes_groups_move_and_they_spread_evenly() {
         let before: Vec<_> = Group::all()
             .map(|group| winner(group, NodeId::each::<Vec<_>>(1..=5)))
             .collect();
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn the_order_of_the_nodes_does_not_matter_and_none_win_nothing() {
+    fn winner_ignores_node_order_and_is_none_without_nodes() {
         for group in Group::all() {
             assert_eq!(
                 winner(group, NodeId::each::<Vec<_>>([1, 2, 3])),

@@ -7,38 +7,38 @@ use crate::records::TunnelRow;
 
 /// Validates the sequence numbers and queued messages of a new row.
 pub(super) fn check(row: &TunnelRow) -> Result<(), Refusal> {
-    let ns = number(row.ns)?;
-    number(row.nr)?;
+    let ns = sequence_number(row.ns)?;
+    sequence_number(row.nr)?;
     let count = row.unacknowledged.len();
     if count > UNACKNOWLEDGED_MAX {
         return Err(Refusal::Full("unacknowledged messages"));
     }
     for (position, message) in row.unacknowledged.iter().enumerate() {
-        if number(message.ns)? != ns.wrapping_sub((count - position) as u16) {
+        if sequence_number(message.ns)? != ns.wrapping_sub((count - position) as u16) {
             return Err(Refusal::Malformed("queued messages have gaps"));
         }
     }
-    check_octets(row)
+    check_queued_bytes(row)
 }
 
 /// Updates a row's sequence numbers and queued messages from a change.
 pub(super) fn advance(row: &mut TunnelRow, change: &mut ChangeTunnel) -> Result<(), Refusal> {
     if let Some(received) = change.received {
-        let step = number(received)?.wrapping_sub(number(row.nr)?);
+        let step = sequence_number(received)?.wrapping_sub(sequence_number(row.nr)?);
         if step >= 0x8000 {
             return Err(Refusal::Malformed("Nr goes backwards"));
         }
         row.nr = received;
     }
     if let Some(acknowledged) = change.acknowledged {
-        acknowledge(row, number(acknowledged)?)?;
+        acknowledge(row, sequence_number(acknowledged)?)?;
     }
     if change.messages.is_empty() {
         return Ok(());
     }
     for message in change.messages.drain(..) {
-        let ns = number(row.ns)?;
-        if number(message.ns)? != ns {
+        let ns = sequence_number(row.ns)?;
+        if sequence_number(message.ns)? != ns {
             return Err(Refusal::Malformed("queued messages have gaps"));
         }
         if row.unacknowledged.len() >= UNACKNOWLEDGED_MAX {
@@ -47,13 +47,13 @@ pub(super) fn advance(row: &mut TunnelRow, change: &mut ChangeTunnel) -> Result<
         row.ns = u32::from(ns.wrapping_add(1));
         row.unacknowledged.push(message);
     }
-    check_octets(row)
+    check_queued_bytes(row)
 }
 
 /// Drops the queued messages before Ns `acknowledged`, which must be that of a queued message or the next Ns.
 fn acknowledge(row: &mut TunnelRow, acknowledged: u16) -> Result<(), Refusal> {
     let count = row.unacknowledged.len();
-    let oldest = number(row.ns)?.wrapping_sub(count as u16);
+    let oldest = sequence_number(row.ns)?.wrapping_sub(count as u16);
     let dropped = usize::from(acknowledged.wrapping_sub(oldest));
     if dropped > count {
         return Err(Refusal::Malformed(
@@ -64,7 +64,7 @@ fn acknowledge(row: &mut TunnelRow, acknowledged: u16) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn check_octets(row: &TunnelRow) -> Result<(), Refusal> {
+fn check_queued_bytes(row: &TunnelRow) -> Result<(), Refusal> {
     let octets: usize = row
         .unacknowledged
         .iter()
@@ -76,6 +76,6 @@ fn check_octets(row: &TunnelRow) -> Result<(), Refusal> {
     }
 }
 
-fn number(value: u32) -> Result<u16, Refusal> {
+fn sequence_number(value: u32) -> Result<u16, Refusal> {
     u16::try_from(value).map_err(|_| Refusal::Malformed("a sequence number exceeds 16 bits"))
 }

@@ -10,9 +10,9 @@ use std::sync::Arc;
 use holdfast_protocol::{SessionId, TunnelId};
 use prost::Message;
 
-use super::accounting_outbox::{Event, Moment};
-use super::address_index::{Holder, Span};
-use super::apply::id_rested;
+use super::accounting_outbox::{AccountingEvent, EventTime};
+use super::address_index::{AddressRange, Holder};
+use super::apply::id_hold_down_expired;
 use super::apply_result::{AddressRefusal, Effect, Refusal};
 use super::{Session, Table};
 use crate::commands::session_change::Change;
@@ -32,25 +32,25 @@ const CAUSE_PORT_PREEMPTED: u32 = 13;
 type Overlay = BTreeMap<(TunnelId, SessionId), Option<Session>>;
 
 /// Validated session changes that are ready to be merged into the table.
-pub(super) struct Staged {
+pub(super) struct StagedChanges {
     overlay: Overlay,
-    events: Vec<(TunnelId, Event)>,
+    events: Vec<(TunnelId, AccountingEvent)>,
     effects: Vec<Effect>,
 }
 
 /// Validates and stages the session changes of one command.
-pub(super) struct Stage<'a> {
+pub(super) struct SessionTransaction<'a> {
     table: &'a mut Table,
     tunnel: TunnelId,
     /// The tunnel's row after the change.
     row: Arc<TunnelRow>,
     added: usize,
-    staged: Staged,
+    staged: StagedChanges,
 }
 
-impl<'a> Stage<'a> {
+impl<'a> SessionTransaction<'a> {
     pub(super) fn new(table: &'a mut Table, tunnel: TunnelId, row: Arc<TunnelRow>) -> Self {
-        let staged = Staged {
+        let staged = StagedChanges {
             overlay: Overlay::new(),
             events: Vec::new(),
             effects: Vec::new(),
@@ -83,10 +83,10 @@ impl<'a> Stage<'a> {
             self.remove_all(change.terminate_cause, change.reason.map(Arc::new));
         }
         let mut of_sessions = extensions.iter().filter(|change| change.session_id != 0);
-        of_sessions.try_for_each(|change| self.extend(change))
+        of_sessions.try_for_each(|change| self.change_extensions(change))
     }
 
-    pub(super) fn finish(self) -> Staged {
+    pub(super) fn finish(self) -> StagedChanges {
         self.staged
     }
 
@@ -99,7 +99,7 @@ impl<'a> Stage<'a> {
         check_row(&row)?;
         let before = self.get(self.tunnel, id).cloned();
         match &before {
-            Some(before) => check_successor(before, &row)?,
+            Some(before) => check_session_update(before, &row)?,
             None => self.check_new(id)?,
         }
         if let Some(key) = put.replaces {
@@ -114,7 +114,7 @@ impl<'a> Stage<'a> {
         let (accounted, extensions) = before
             .map(|session| (session.accounted, session.extensions))
             .unwrap_or_default();
-        let accounted = self.account(accounted, &row);
+        let accounted = self.queue_accounting_on_open(accounted, &row);
         self.staged.effects.push(Effect::SessionChanged {
             tunnel: self.tunnel,
             session: id,
@@ -134,7 +134,7 @@ impl<'a> Stage<'a> {
 
     /// Changes a session's extension list. Does nothing if the session is gone, which the same command may
     /// have caused.
-    fn extend(&mut self, change: &ExtensionChange) -> Result<(), Refusal> {
+    fn change_extensions(&mut self, change: &ExtensionChange) -> Result<(), Refusal> {
         let id = change.session().ok_or(Refusal::Malformed("no session ID"))?;
         let Some(mut session) = self.get(self.tunnel, id).cloned() else {
             return Ok(());
@@ -200,7 +200,7 @@ impl<'a> Stage<'a> {
     ) {
         let released = self.move_addresses(id, Some(&before.row), None);
         debug_assert!(released.is_ok(), "releasing never fails");
-        self.stop(self.tunnel, before.accounted, terminate_cause);
+        self.queue_accounting_stop(self.tunnel, before.accounted, terminate_cause);
         let row = before.row;
         self.staged.effects.push(Effect::SessionRemoved {
             tunnel: self.tunnel,
@@ -235,8 +235,8 @@ impl<'a> Stage<'a> {
             });
         }
         let holder = Holder { tunnel, session };
-        let taken = spans_of(row)?;
-        for span in spans_of(&stale.row)? {
+        let taken = address_ranges_of(row)?;
+        for span in address_ranges_of(&stale.row)? {
             // An address that the new session takes over is released under the new user's name, which
             // bypasses the hold-down.
             let user = match taken.contains(&span) {
@@ -245,7 +245,7 @@ impl<'a> Stage<'a> {
             };
             self.table.spans.release(span, holder, user, self.table.now_ms);
         }
-        self.stop(tunnel, stale.accounted, CAUSE_PORT_PREEMPTED);
+        self.queue_accounting_stop(tunnel, stale.accounted, CAUSE_PORT_PREEMPTED);
         let after = Arc::new(SessionRow {
             ppp: None,
             ..SessionRow::clone(&stale.row)
@@ -283,8 +283,8 @@ impl<'a> Stage<'a> {
             tunnel: self.tunnel,
             session: id,
         };
-        let old = before.map_or(Ok(Vec::new()), spans_of)?;
-        let new = after.map_or(Ok(Vec::new()), spans_of)?;
+        let old = before.map_or(Ok(Vec::new()), address_ranges_of)?;
+        let new = after.map_or(Ok(Vec::new()), address_ranges_of)?;
         let now_ms = self.table.now_ms;
         for span in old.iter().filter(|span| !new.contains(span)) {
             let user = before.and_then(SessionRow::user);
@@ -304,7 +304,7 @@ impl<'a> Stage<'a> {
     /// Queues an Accounting Start when a session first opens, or a Stop and a Start when it reopens with a
     /// different Acct-Session-Id. A renegotiation with the same ID queues nothing. Returns the row to use for
     /// the final Stop.
-    fn account(
+    fn queue_accounting_on_open(
         &mut self,
         accounted: Option<Arc<SessionRow>>,
         row: &Arc<SessionRow>,
@@ -315,10 +315,10 @@ impl<'a> Stage<'a> {
         }
         match accounted {
             Some(old) if old.acct_session_id == row.acct_session_id => return Some(Arc::clone(row)),
-            old => self.stop(self.tunnel, old, CAUSE_USER_REQUEST),
+            old => self.queue_accounting_stop(self.tunnel, old, CAUSE_USER_REQUEST),
         }
         let session = Arc::clone(row);
-        let event = Event {
+        let event = AccountingEvent {
             kind: AccountingKind::Start,
             session,
             terminate_cause: 0,
@@ -327,9 +327,14 @@ impl<'a> Stage<'a> {
         Some(Arc::clone(row))
     }
 
-    fn stop(&mut self, tunnel: TunnelId, accounted: Option<Arc<SessionRow>>, terminate_cause: u32) {
+    fn queue_accounting_stop(
+        &mut self,
+        tunnel: TunnelId,
+        accounted: Option<Arc<SessionRow>>,
+        terminate_cause: u32,
+    ) {
         if let Some(session) = accounted {
-            let event = Event {
+            let event = AccountingEvent {
                 kind: AccountingKind::Stop,
                 session,
                 terminate_cause,
@@ -341,7 +346,7 @@ impl<'a> Stage<'a> {
     fn check_new(&mut self, id: SessionId) -> Result<(), Refusal> {
         let tunnel = self.table.tunnels.get(&self.tunnel);
         if let Some(&since) = tunnel.and_then(|tunnel| tunnel.resting.get(&id))
-            && !id_rested(since, self.table.now_ms)
+            && !id_hold_down_expired(since, self.table.now_ms)
         {
             return Err(Refusal::IdResting(id.get()));
         }
@@ -374,7 +379,7 @@ fn check_row(row: &SessionRow) -> Result<(), Refusal> {
 }
 
 /// Checks that `row` is a valid update of the existing session.
-fn check_successor(before: &Session, row: &SessionRow) -> Result<(), Refusal> {
+fn check_session_update(before: &Session, row: &SessionRow) -> Result<(), Refusal> {
     if before.replaced && row.ppp.is_some() {
         return Err(Refusal::Replaced);
     }
@@ -384,14 +389,18 @@ fn check_successor(before: &Session, row: &SessionRow) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn spans_of(row: &SessionRow) -> Result<Vec<Span>, Refusal> {
+fn address_ranges_of(row: &SessionRow) -> Result<Vec<AddressRange>, Refusal> {
     let Some(ppp) = &row.ppp else {
         return Ok(Vec::new());
     };
     if ppp.addresses.len() > ADDRESSES_PER_SESSION_MAX {
         return Err(Refusal::Full("addresses of a session"));
     }
-    let spans = ppp.addresses.iter().map(Span::of).collect::<Option<Vec<Span>>>();
+    let spans = ppp
+        .addresses
+        .iter()
+        .map(AddressRange::of)
+        .collect::<Option<Vec<AddressRange>>>();
     spans.ok_or(Refusal::Malformed("not an address or a prefix"))
 }
 
@@ -402,7 +411,7 @@ impl Table {
         id: TunnelId,
         row: Arc<TunnelRow>,
         extensions: Extensions,
-        staged: Staged,
+        staged: StagedChanges,
         effects: &mut Vec<Effect>,
     ) {
         let now_ms = self.now_ms;
@@ -428,7 +437,7 @@ impl Table {
         for (tunnel, event) in staged.events {
             let row = Arc::clone(&self.tunnels[&tunnel].row);
             let local = row.local.clone().filter(|_| self.version >= TRAFFIC_FINAL_FROM);
-            let now = Moment {
+            let now = EventTime {
                 now_ms,
                 elapsed_ms: if self.version >= ELAPSED_FROM {
                     self.elapsed_ms()
@@ -439,7 +448,7 @@ impl Table {
             };
             let sequence = self.outbox.push(event, tunnel, &row, local, now);
             effects.push(Effect::AccountingOwed { sequence });
-            while let Some(sequence) = self.outbox.make_room(self.version) {
+            while let Some(sequence) = self.outbox.evict_if_full(self.version) {
                 effects.push(Effect::AccountingLost { sequence });
             }
         }

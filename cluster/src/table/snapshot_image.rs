@@ -20,7 +20,7 @@ use crate::snapshot;
 use crate::timers::Timers;
 
 /// A chunk is complete once it holds this many bytes of rows.
-const PART_OCTETS: usize = 256 * 1024;
+const PART_BYTES: usize = 256 * 1024;
 
 /// The snapshot version without a cluster generation, which older binaries can read.
 const SNAPSHOT_VERSION_PLAIN: u32 = 1;
@@ -67,7 +67,7 @@ impl Table {
             resting_tunnels: self
                 .resting
                 .iter()
-                .map(|(id, since)| resting(id.get(), *since))
+                .map(|(id, since)| hold_down_record(id.get(), *since))
                 .collect(),
             ..snapshot::TableSnapshot::default()
         };
@@ -92,9 +92,9 @@ impl TableImage {
     }
 
     /// Encodes the tunnels that follow `after`, until a chunk is full. Returns the last encoded tunnel.
-    fn some_tunnels(&self, after: Option<TunnelId>, parts: &mut VecDeque<Vec<u8>>) -> Option<TunnelId> {
+    fn encode_tunnels(&self, after: Option<TunnelId>, parts: &mut VecDeque<Vec<u8>>) -> Option<TunnelId> {
         let behind = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
-        let mut part = Part::new(parts);
+        let mut part = PartBuilder::new(parts);
         let mut last = None;
         for (id, tunnel) in self.tunnels.range(behind) {
             part.tunnel(tunnel);
@@ -107,9 +107,9 @@ impl TableImage {
         last
     }
 
-    /// Encodes one part of [`Stage::Rest`]. Returns the next position, unless all is encoded.
-    fn some_of_the_rest(&self, from: usize, parts: &mut VecDeque<Vec<u8>>) -> Option<usize> {
-        let mut part = Part::new(parts);
+    /// Encodes one part of [`EncodePosition::Rest`]. Returns the next position, unless all is encoded.
+    fn encode_releases_and_outbox(&self, from: usize, parts: &mut VecDeque<Vec<u8>>) -> Option<usize> {
+        let mut part = PartBuilder::new(parts);
         for at in from..self.releases.len() + self.outbox.len() {
             if !part.parts.is_empty() {
                 return Some(at);
@@ -135,13 +135,13 @@ impl TableImage {
 #[derive(Debug)]
 pub struct ImageParts<I> {
     image: I,
-    stage: Stage,
+    stage: EncodePosition,
     ready: VecDeque<Vec<u8>>,
 }
 
 /// The section of the snapshot to encode next.
 #[derive(Clone, Copy, Debug)]
-enum Stage {
+enum EncodePosition {
     Head,
     /// The tunnels after this ID.
     Tunnels(Option<TunnelId>),
@@ -155,7 +155,7 @@ impl<I: Borrow<TableImage>> ImageParts<I> {
     pub fn new(image: I) -> Self {
         Self {
             image,
-            stage: Stage::Head,
+            stage: EncodePosition::Head,
             ready: VecDeque::new(),
         }
     }
@@ -171,31 +171,31 @@ impl<I: Borrow<TableImage>> Iterator for ImageParts<I> {
             }
             let image = self.image.borrow();
             self.stage = match self.stage {
-                Stage::Head => {
+                EncodePosition::Head => {
                     self.ready.push_back(image.head.encode_to_vec());
-                    Stage::Tunnels(None)
+                    EncodePosition::Tunnels(None)
                 }
-                Stage::Tunnels(after) => match image.some_tunnels(after, &mut self.ready) {
-                    Some(last) => Stage::Tunnels(Some(last)),
-                    None => Stage::Rest(0),
+                EncodePosition::Tunnels(after) => match image.encode_tunnels(after, &mut self.ready) {
+                    Some(last) => EncodePosition::Tunnels(Some(last)),
+                    None => EncodePosition::Rest(0),
                 },
-                Stage::Rest(from) => image
-                    .some_of_the_rest(from, &mut self.ready)
-                    .map_or(Stage::Done, Stage::Rest),
-                Stage::Done => return None,
+                EncodePosition::Rest(from) => image
+                    .encode_releases_and_outbox(from, &mut self.ready)
+                    .map_or(EncodePosition::Done, EncodePosition::Rest),
+                EncodePosition::Done => return None,
             };
         }
     }
 }
 
 /// Collects rows until they fill a chunk.
-struct Part<'a> {
+struct PartBuilder<'a> {
     snapshot: snapshot::TableSnapshot,
     octets: usize,
     parts: &'a mut VecDeque<Vec<u8>>,
 }
 
-impl<'a> Part<'a> {
+impl<'a> PartBuilder<'a> {
     fn new(parts: &'a mut VecDeque<Vec<u8>>) -> Self {
         Self {
             snapshot: snapshot::TableSnapshot::default(),
@@ -213,7 +213,7 @@ impl<'a> Part<'a> {
         let resting = tunnel
             .resting
             .iter()
-            .map(|(id, since)| resting(id.get(), *since))
+            .map(|(id, since)| hold_down_record(id.get(), *since))
             .collect();
         let record = snapshot::Tunnel {
             row: Some(row),
@@ -239,7 +239,7 @@ impl<'a> Part<'a> {
     fn add(&mut self, octets: usize, put: impl FnOnce(&mut snapshot::TableSnapshot)) {
         put(&mut self.snapshot);
         self.octets += octets;
-        if self.octets >= PART_OCTETS {
+        if self.octets >= PART_BYTES {
             self.close();
         }
     }
@@ -298,7 +298,7 @@ fn group_record(number: u32, group: &Ownership) -> snapshot::Group {
     }
 }
 
-fn resting(id: u16, since_ms: u64) -> snapshot::RestingId {
+fn hold_down_record(id: u16, since_ms: u64) -> snapshot::RestingId {
     snapshot::RestingId {
         id: u32::from(id),
         since_ms,

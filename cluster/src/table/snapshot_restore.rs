@@ -6,7 +6,7 @@ use holdfast_protocol::TunnelId;
 use prost::Message;
 
 use super::accounting_outbox::Owed;
-use super::address_index::{Holder, Release, Span, Unsorted};
+use super::address_index::{AddressIndexBuilder, AddressRange, Holder, Release};
 use super::apply::peer_key;
 use super::{Ownership, Session, Table, Tunnel};
 use crate::extensions::Extensions;
@@ -49,7 +49,7 @@ pub enum RestoreError {
 #[derive(Debug, Default)]
 pub struct Restore {
     table: Table,
-    spans: Unsorted,
+    spans: AddressIndexBuilder,
     version: u32,
     /// The tunnel that a chunk continues if it starts without a tunnel row.
     last_tunnel: Option<TunnelId>,
@@ -180,7 +180,7 @@ impl Restore {
         let session = row.id().ok_or(RestoreError::Inconsistent("invalid session ID"))?;
         let holder = Holder { tunnel, session };
         for prefix in row.ppp.iter().flat_map(|ppp| &ppp.addresses) {
-            let span = Span::of(prefix).ok_or(RestoreError::Inconsistent("invalid address"))?;
+            let span = AddressRange::of(prefix).ok_or(RestoreError::Inconsistent("invalid address"))?;
             self.spans.hold(span, holder);
         }
         let accounted = match record.accounted {
@@ -207,7 +207,7 @@ impl Restore {
     }
 
     fn release(&mut self, record: snapshot::Release) -> Result<(), RestoreError> {
-        let span = record.prefix.as_ref().and_then(Span::of);
+        let span = record.prefix.as_ref().and_then(AddressRange::of);
         let span = span.ok_or(RestoreError::Inconsistent("invalid released address"))?;
         let release = Release {
             span,

@@ -13,7 +13,7 @@ use holdfast_protocol::{SessionId, TunnelId};
 use crate::commands::TunnelUpdate;
 use crate::records::{TunnelRow, TunnelState};
 use crate::table::{AddressRefusal, Refusal, Verdict};
-use crate::testing::Bench;
+use crate::testing::TableFixture;
 
 pub(super) fn tunnel(id: u16) -> TunnelId {
     TunnelId::new(id).expect("not zero")
@@ -40,6 +40,6 @@ pub(super) fn close(state: TunnelState, deadline_ms: u64) -> Option<TunnelUpdate
     })
 }
 
-pub(super) fn row(bench: &Bench, id: u16) -> TunnelRow {
+pub(super) fn row(bench: &TableFixture, id: u16) -> TunnelRow {
     TunnelRow::clone(bench.table.tunnel(tunnel(id)).expect("a tunnel").row())
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::Table;
 use super::apply::{check_row_size, peer_key, tunnel_extensions};
 use super::apply_result::{Effect, Refusal};
-use super::session_changes::Stage;
+use super::session_changes::SessionTransaction;
 use crate::commands::{ChangeTunnel, ExtensionChange, TunnelUpdate};
 use crate::ids::Life;
 use crate::limits::SESSION_CHANGES_MAX;
@@ -24,14 +24,14 @@ impl Table {
         effects: &mut Vec<Effect>,
     ) -> Result<(), Refusal> {
         let (id, tunnel) = self.find(change.tunnel_id)?;
-        self.check_life(&tunnel.row, Life::new(change.life))?;
+        self.check_generation(&tunnel.row, Life::new(change.life))?;
         if change.revision <= tunnel.row.revision {
             return Ok(());
         }
         let before = Arc::clone(&tunnel.row);
-        let row = Arc::new(self.successor(&before, &mut change)?);
+        let row = Arc::new(self.updated_row(&before, &mut change)?);
         let list = tunnel_extensions(&tunnel.extensions, extensions)?;
-        let mut stage = Stage::new(self, id, Arc::clone(&row));
+        let mut stage = SessionTransaction::new(self, id, Arc::clone(&row));
         if let Err(refusal) = stage.run(change, extensions) {
             self.spans.rollback();
             return Err(refusal);
@@ -47,7 +47,7 @@ impl Table {
     }
 
     /// Returns the tunnel's row after the change. Sessions are handled separately.
-    fn successor(&self, before: &TunnelRow, change: &mut ChangeTunnel) -> Result<TunnelRow, Refusal> {
+    fn updated_row(&self, before: &TunnelRow, change: &mut ChangeTunnel) -> Result<TunnelRow, Refusal> {
         let (revision, current) = (change.revision, before.revision);
         if revision.saturating_sub(current) > 1 {
             return Err(Refusal::RevisionGap { revision, current });
@@ -75,7 +75,7 @@ impl Table {
         if let Some(deadline_ms) = update.deadline_ms {
             row.deadline_ms = deadline_ms;
         }
-        row.take_answer(&update)
+        row.apply_sccrp_fields(&update)
             .map_err(|_| Refusal::Malformed("unreadable answer of the peer"))?;
         if let Some(reason) = update.close_reason {
             row.close_reason = Some(reason);

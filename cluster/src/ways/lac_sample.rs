@@ -59,11 +59,11 @@ fn score(lac: IpAddr) -> u64 {
 mod tests {
     use super::*;
 
-    const OWN: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 1));
+    const LOCAL_ADDRESS: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 1));
 
     fn lacs(from: u16, to: u16) -> Vec<(IpAddr, IpAddr)> {
         let lac = |number: u16| IpAddr::from([10, 10, number.to_be_bytes()[0], number.to_be_bytes()[1]]);
-        (from..to).map(|number| (lac(number), OWN)).collect()
+        (from..to).map(|number| (lac(number), LOCAL_ADDRESS)).collect()
     }
 
     fn chosen(sample: &Sample) -> Vec<(IpAddr, IpAddr)> {
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_few_whatever_the_order_and_however_many_tunnels_each_has() {
+    fn sample_is_independent_of_tunnel_order_and_duplicates() {
         let (mut one, mut other) = (Sample::default(), Sample::default());
         one.renew(lacs(0, 1_000), false);
         other.renew(lacs(0, 1_000).into_iter().rev().chain(lacs(0, 1_000)), false);
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn in_doubt_nobody_new_comes_in_and_who_is_gone_goes() {
+    fn frozen_sample_drops_departed_lacs_but_adds_none() {
         let mut sample = Sample::default();
         sample.renew(lacs(0, 2), true);
         assert_eq!(chosen(&sample), lacs(0, 2), "nobody was chosen yet");

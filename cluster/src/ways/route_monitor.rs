@@ -52,7 +52,7 @@ enum State {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Seen {
+enum PollOutcome {
     Way,
     NoWay,
     NoPlaces,
@@ -94,15 +94,15 @@ impl Lookout {
     pub fn handle_look(&mut self, looked: &BTreeMap<IpAddr, Found>, all_routers: bool) -> Option<bool> {
         self.failed = 0;
         let was_lost = self.state == State::Lost;
-        let seen = self.see(looked, all_routers);
+        let seen = self.classify_poll(looked, all_routers);
         let (next, patience) = match (self.state, seen) {
-            (State::Unproven, Seen::Way) => (State::There, 1),
-            (State::Unproven, Seen::NoWay) => (State::Lost, WAY_GRACE_LOOKS),
-            (State::There, Seen::NoWay) => (State::Lost, WAY_LOST_LOOKS),
-            (State::Lost, Seen::Way | Seen::NoPlaces) => (State::There, WAY_BACK_LOOKS),
-            (state @ State::Unproven, Seen::NoPlaces)
-            | (state @ State::There, Seen::Way | Seen::NoPlaces)
-            | (state @ State::Lost, Seen::NoWay) => (state, 0),
+            (State::Unproven, PollOutcome::Way) => (State::There, 1),
+            (State::Unproven, PollOutcome::NoWay) => (State::Lost, WAY_GRACE_LOOKS),
+            (State::There, PollOutcome::NoWay) => (State::Lost, WAY_LOST_LOOKS),
+            (State::Lost, PollOutcome::Way | PollOutcome::NoPlaces) => (State::There, WAY_BACK_LOOKS),
+            (state @ State::Unproven, PollOutcome::NoPlaces)
+            | (state @ State::There, PollOutcome::Way | PollOutcome::NoPlaces)
+            | (state @ State::Lost, PollOutcome::NoWay) => (state, 0),
         };
         if next == self.state {
             self.against = 0;
@@ -155,7 +155,7 @@ impl Lookout {
         self.state == State::Unproven
     }
 
-    fn see(&mut self, looked: &BTreeMap<IpAddr, Found>, all_routers: bool) -> Seen {
+    fn classify_poll(&mut self, looked: &BTreeMap<IpAddr, Found>, all_routers: bool) -> PollOutcome {
         self.specific.retain(|place| looked.contains_key(place));
         self.plain.retain(|place| looked.contains_key(place));
         for (place, found) in looked {
@@ -176,9 +176,9 @@ impl Lookout {
             Found::Specific => true,
         };
         match looked.is_empty() {
-            true => Seen::NoPlaces,
-            false if looked.iter().any(reaches) => Seen::Way,
-            false => Seen::NoWay,
+            true => PollOutcome::NoPlaces,
+            false if looked.iter().any(reaches) => PollOutcome::Way,
+            false => PollOutcome::NoWay,
         }
     }
 }
@@ -187,7 +187,7 @@ impl Lookout {
 mod tests {
     use super::*;
 
-    fn look(found: &[Found]) -> BTreeMap<IpAddr, Found> {
+    fn lookup_results(found: &[Found]) -> BTreeMap<IpAddr, Found> {
         let lac = |last: usize| IpAddr::from([10, 10, 1, u8::try_from(last).expect("few")]);
         found
             .iter()
@@ -197,37 +197,37 @@ mod tests {
     }
 
     /// Repeats the same poll `times` times. Returns each state change with the number of its poll.
-    fn looks(way: &mut Lookout, times: u32, found: &[Found]) -> Vec<(u32, bool)> {
-        let looked = look(found);
+    fn run_polls(way: &mut Lookout, times: u32, found: &[Found]) -> Vec<(u32, bool)> {
+        let looked = lookup_results(found);
         (1..=times)
             .filter_map(|number| way.handle_look(&looked, true).map(|lost| (number, lost)))
             .collect()
     }
 
-    fn there() -> Lookout {
+    fn reachable_monitor() -> Lookout {
         let mut way = Lookout::default();
-        assert_eq!(looks(&mut way, 1, &[Found::Specific; 2]), []);
+        assert_eq!(run_polls(&mut way, 1, &[Found::Specific; 2]), []);
         assert_eq!(way.state, State::There);
         way
     }
 
-    fn lost() -> Lookout {
-        let mut way = there();
+    fn unreachable_monitor() -> Lookout {
+        let mut way = reachable_monitor();
         assert_eq!(
-            looks(&mut way, WAY_LOST_LOOKS, &[Found::Nothing; 2]),
+            run_polls(&mut way, WAY_LOST_LOOKS, &[Found::Nothing; 2]),
             [(WAY_LOST_LOOKS, true)]
         );
         way
     }
 
     #[test]
-    fn every_cell_of_the_states() {
+    fn state_transitions_match_the_table() {
         let (way, no_way, no_lacs): (&[Found], &[Found], &[Found]) =
             (&[Found::Specific], &[Found::Nothing], &[]);
         let make = |state| match state {
             State::Unproven => Lookout::default(),
-            State::There => there(),
-            State::Lost => lost(),
+            State::There => reachable_monitor(),
+            State::Lost => unreachable_monitor(),
         };
         let cells = [
             (State::Unproven, way, Some((1, State::There))),
@@ -243,122 +243,122 @@ mod tests {
         for (state, found, change) in cells {
             let mut way = make(state);
             let (looks_before, next) = change.unwrap_or((1_000, state));
-            looks(&mut way, looks_before - 1, found);
+            run_polls(&mut way, looks_before - 1, found);
             assert_eq!(way.state, state, "{state:?}, {found:?}: too early");
-            looks(&mut way, 1, found);
+            run_polls(&mut way, 1, found);
             assert_eq!(way.state, next, "{state:?}, {found:?}");
         }
     }
 
     #[test]
-    fn one_look_of_the_other_kind_begins_the_count_anew() {
-        let mut way = there();
+    fn one_contrary_poll_resets_the_count() {
+        let mut way = reachable_monitor();
         for _ in 0..10 {
-            assert_eq!(looks(&mut way, WAY_LOST_LOOKS - 1, &[Found::Nothing; 2]), []);
+            assert_eq!(run_polls(&mut way, WAY_LOST_LOOKS - 1, &[Found::Nothing; 2]), []);
             assert_eq!(way.way(), Way::InDoubt);
-            assert_eq!(looks(&mut way, 1, &[Found::Specific; 2]), []);
+            assert_eq!(run_polls(&mut way, 1, &[Found::Specific; 2]), []);
             assert_eq!(way.way(), Way::There);
         }
-        let mut way = lost();
+        let mut way = unreachable_monitor();
         for _ in 0..10 {
-            assert_eq!(looks(&mut way, WAY_BACK_LOOKS - 1, &[Found::Specific; 2]), []);
+            assert_eq!(run_polls(&mut way, WAY_BACK_LOOKS - 1, &[Found::Specific; 2]), []);
             assert_eq!(way.way(), Way::Returning);
-            assert_eq!(looks(&mut way, 1, &[Found::Nothing; 2]), []);
+            assert_eq!(run_polls(&mut way, 1, &[Found::Nothing; 2]), []);
             assert_eq!(way.way(), Way::Lost);
         }
         assert_eq!(
-            looks(&mut way, WAY_BACK_LOOKS, &[Found::Specific; 2]),
+            run_polls(&mut way, WAY_BACK_LOOKS, &[Found::Specific; 2]),
             [(WAY_BACK_LOOKS, false)]
         );
     }
 
     #[test]
-    fn who_begins_without_a_way_is_not_counted_on_as_soon_as_it_finds_one() {
+    fn node_that_starts_without_routes_waits_until_they_are_stable() {
         let mut way = Lookout::default();
-        looks(&mut way, 1, &[Found::Nothing]);
+        run_polls(&mut way, 1, &[Found::Nothing]);
         for _ in 1..WAY_BACK_LOOKS {
-            assert_eq!(looks(&mut way, 1, &[Found::Specific]), []);
+            assert_eq!(run_polls(&mut way, 1, &[Found::Specific]), []);
             assert_eq!(way.way(), Way::Returning);
         }
-        looks(&mut way, 1, &[Found::Specific]);
+        run_polls(&mut way, 1, &[Found::Specific]);
         assert_eq!(way.way(), Way::There);
     }
 
     #[test]
-    fn who_cannot_ask_keeps_what_it_knew_but_no_doubt() {
+    fn failed_lookups_keep_the_state_but_clear_uncertainty() {
         let fail = |way: &mut Lookout| (0..1_000).filter(|_| way.handle_failure()).count();
-        let mut way = there();
-        looks(&mut way, WAY_LOST_LOOKS - 1, &[Found::Nothing; 2]);
+        let mut way = reachable_monitor();
+        run_polls(&mut way, WAY_LOST_LOOKS - 1, &[Found::Nothing; 2]);
         assert!((1..WAY_FAILED_LOOKS).all(|_| !way.handle_failure()));
         assert!(way.way() == Way::InDoubt && !way.is_unknown(), "too early");
         assert!(way.handle_failure() && way.is_unknown());
         assert_eq!(way.way(), Way::There);
         assert_eq!(fail(&mut way), 0, "said once");
-        assert_eq!(looks(&mut way, WAY_LOST_LOOKS - 1, &[Found::Nothing; 2]), []);
+        assert_eq!(run_polls(&mut way, WAY_LOST_LOOKS - 1, &[Found::Nothing; 2]), []);
         assert!(!way.is_unknown());
         assert_eq!(fail(&mut way), 1, "said anew");
 
-        let mut way = lost();
+        let mut way = unreachable_monitor();
         assert_eq!(fail(&mut way), 1);
         assert_eq!(way.way(), Way::Lost);
     }
 
     #[test]
-    fn one_lac_that_has_a_way_is_enough() {
-        let mut way = there();
-        assert_eq!(looks(&mut way, 1_000, &[Found::Nothing, Found::Specific]), []);
+    fn one_reachable_lac_is_enough() {
+        let mut way = reachable_monitor();
+        assert_eq!(run_polls(&mut way, 1_000, &[Found::Nothing, Found::Specific]), []);
         assert_eq!(way.way(), Way::There);
     }
 
     #[test]
-    fn a_default_route_is_a_way_for_those_who_never_had_a_better_one() {
+    fn default_route_suffices_if_there_was_never_a_specific_one() {
         let mut way = Lookout::default();
-        assert_eq!(looks(&mut way, 1_000, &[Found::Default; 2]), []);
+        assert_eq!(run_polls(&mut way, 1_000, &[Found::Default; 2]), []);
         assert_eq!(way.way(), Way::There);
-        assert_eq!(looks(&mut way, 1_000, &[Found::Default, Found::Nothing]), []);
+        assert_eq!(run_polls(&mut way, 1_000, &[Found::Default, Found::Nothing]), []);
         assert_eq!(
-            looks(&mut way, WAY_LOST_LOOKS, &[Found::Nothing; 2]),
+            run_polls(&mut way, WAY_LOST_LOOKS, &[Found::Nothing; 2]),
             [(WAY_LOST_LOOKS, true)]
         );
         assert_eq!(
-            looks(&mut way, WAY_BACK_LOOKS, &[Found::Default; 2]),
+            run_polls(&mut way, WAY_BACK_LOOKS, &[Found::Default; 2]),
             [(WAY_BACK_LOOKS, false)]
         );
     }
 
     #[test]
-    fn a_default_route_does_not_hide_that_the_better_ones_are_gone() {
-        let mut way = there();
+    fn default_route_does_not_hide_the_loss_of_specific_routes() {
+        let mut way = reachable_monitor();
         assert_eq!(
-            looks(&mut way, 1_000, &[Found::Default; 2]),
+            run_polls(&mut way, 1_000, &[Found::Default; 2]),
             [(WAY_LOST_LOOKS, true)]
         );
         assert_eq!(
-            looks(&mut way, 1_000, &[Found::Specific, Found::Default]),
+            run_polls(&mut way, 1_000, &[Found::Specific, Found::Default]),
             [(WAY_BACK_LOOKS, false)]
         );
     }
 
     #[test]
-    fn a_lac_that_is_not_asked_for_any_more_is_forgotten() {
-        let mut way = there();
-        looks(&mut way, 1, &[Found::Specific]);
+    fn route_history_is_dropped_when_a_lac_leaves_the_sample() {
+        let mut way = reachable_monitor();
+        run_polls(&mut way, 1, &[Found::Specific]);
         assert_eq!(
-            looks(&mut way, 1_000, &[Found::Default; 2]),
+            run_polls(&mut way, 1_000, &[Found::Default; 2]),
             [],
             "the second is new"
         );
     }
 
     #[test]
-    fn while_a_router_is_down_the_default_route_is_no_way_for_those_who_are_new() {
-        let (found, mut way) = (look(&[Found::Default; 2]), Lookout::default());
+    fn default_route_is_ignored_for_new_lacs_while_a_router_is_down() {
+        let (found, mut way) = (lookup_results(&[Found::Default; 2]), Lookout::default());
         for _ in 1..WAY_GRACE_LOOKS {
             assert_eq!(way.handle_look(&found, false), None);
             assert_eq!(way.way(), Way::InDoubt, "a process that has just begun");
         }
         assert_eq!(way.handle_look(&found, false), Some(true));
-        assert_eq!(looks(&mut way, WAY_BACK_LOOKS, &[Found::Default; 2]).len(), 1);
+        assert_eq!(run_polls(&mut way, WAY_BACK_LOOKS, &[Found::Default; 2]).len(), 1);
         assert_eq!(
             way.handle_look(&found, false),
             None,

@@ -16,10 +16,10 @@ pub mod interim;
 pub mod record;
 pub mod sender;
 
-pub use final_counters::Closing;
-pub use interim::Interims;
+pub use final_counters::StopFinalizer;
+pub use interim::InterimScheduler;
 pub use record::Nas;
-pub use sender::{Interim, Key, Request, Sender};
+pub use sender::{Interim, Request, RequestKey, Sender};
 
 use holdfast_cluster::records::SessionRow;
 

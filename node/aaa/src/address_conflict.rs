@@ -2,7 +2,7 @@
 //! This module decides which names belong to the same user, and whether the other session is replaced.
 //!
 //! The session table only keeps addresses unique and compares names byte by byte, so it needs these decisions
-//! as input. [`Displaced::key`] names the session to replace, and `lns::inherited` transfers addresses that
+//! as input. [`DisplacedSession::key`] names the session to replace, and `lns::inherited` transfers addresses that
 //! are still in hold-down under another spelling of the name.
 
 use std::collections::HashSet;
@@ -15,20 +15,20 @@ use holdfast_telemetry::names;
 /// Decides whether two names belong to the same user. It ignores letter case, as most RADIUS databases do,
 /// and the default realm. The exception is names for which several `[[user]]`s differ only in case or realm.
 #[derive(Clone, Debug, Default)]
-pub struct SameUser {
+pub struct UserNameMatcher {
     /// Case-folded names, without the default realm, that several local users share.
     case_sensitive: HashSet<Vec<u8>>,
     default_realm: Option<String>,
 }
 
-impl SameUser {
+impl UserNameMatcher {
     /// Creates a matcher for these local users, without a default realm.
     pub fn new(users: &[UserConfig]) -> Self {
         Self::in_realm(users, None)
     }
 
     /// Creates a matcher for the local users and the default realm of a configuration.
-    pub fn of(config: &Config) -> Self {
+    pub fn from_config(config: &Config) -> Self {
         Self::in_realm(&config.users, config.login.default_realm.as_deref())
     }
 
@@ -50,7 +50,7 @@ impl SameUser {
 
     /// Returns a key that is equal for all spellings of one user's name.
     pub fn key(&self, name: impl AsRef<[u8]>) -> Vec<u8> {
-        let folded = names::folded(self.short(name.as_ref()));
+        let folded = names::folded(self.strip_default_realm(name.as_ref()));
         match self.case_sensitive.contains(&folded) {
             true => name.as_ref().to_vec(),
             false => folded,
@@ -59,31 +59,34 @@ impl SameUser {
 
     /// Whether another spelling of this name may be another user.
     pub fn is_case_sensitive(&self, name: &[u8]) -> bool {
-        self.case_sensitive.contains(&names::folded(self.short(name)))
+        self.case_sensitive
+            .contains(&names::folded(self.strip_default_realm(name)))
     }
 
     /// Returns whether two names belong to the same user.
     pub fn matches(&self, one: impl AsRef<[u8]>, other: impl AsRef<[u8]>) -> bool {
         let (one, other) = (one.as_ref(), other.as_ref());
-        one == other || (names::eq_folded(self.short(one), self.short(other)) && !self.is_case_sensitive(one))
+        one == other
+            || (names::eq_folded(self.strip_default_realm(one), self.strip_default_realm(other))
+                && !self.is_case_sensitive(one))
     }
 
     /// The names under which the user can be online, apart from letter case.
     pub fn spellings(&self, name: &[u8]) -> Vec<Vec<u8>> {
-        names::spellings(
+        names::realm_variants(
             name,
             self.default_realm().filter(|_| !self.is_case_sensitive(name)),
         )
     }
 
-    fn short<'n>(&self, name: &'n [u8]) -> &'n [u8] {
+    fn strip_default_realm<'n>(&self, name: &'n [u8]) -> &'n [u8] {
         names::without_realm(name, self.default_realm())
     }
 }
 
 /// A login that is assigned a specific address or prefix.
 #[derive(Clone, Copy, Debug)]
-pub struct Claim<'a> {
+pub struct FixedAddressClaim<'a> {
     /// The user name as the subscriber sent it and as the session's row will store it, converted by
     /// [`names::text`].
     pub user: &'a str,
@@ -91,13 +94,13 @@ pub struct Claim<'a> {
     pub session: SessionIds,
     /// `[ppp] address_conflict`.
     pub conflict: AddressConflict,
-    /// See [`super::Seat::horizon`].
+    /// See [`super::AllocationRequest::horizon`].
     pub horizon: u64,
 }
 
 /// The session that currently has the claimed address or prefix.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Rival<'a> {
+pub(super) struct ConflictingSession<'a> {
     pub(super) user: &'a str,
     pub(super) session: SessionIds,
     /// The session has only reserved the address, and is still negotiating.
@@ -106,7 +109,7 @@ pub(super) struct Rival<'a> {
 
 /// A session that is terminated because a new session takes its address or prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Displaced {
+pub struct DisplacedSession {
     /// The session to terminate.
     pub session: SessionIds,
     /// The session's address is not in the table yet, so the node must terminate the session itself.
@@ -114,9 +117,9 @@ pub struct Displaced {
     has_other_name: bool,
 }
 
-impl Claim<'_> {
+impl FixedAddressClaim<'_> {
     /// Whether the policy lets this login replace a session of `user`.
-    pub(super) fn may_replace(&self, users: &SameUser, user: &str) -> bool {
+    pub(super) fn may_replace(&self, users: &UserNameMatcher, user: &str) -> bool {
         match self.conflict {
             AddressConflict::Replace => true,
             AddressConflict::ReplaceSameUser => users.matches(self.user, user),
@@ -126,8 +129,8 @@ impl Claim<'_> {
 
     /// Returns the session to displace, or `None` if it is the claiming session itself. The policy must allow
     /// the replacement.
-    pub(super) fn displace(&self, rival: Rival<'_>) -> Option<Displaced> {
-        (rival.session != self.session).then_some(Displaced {
+    pub(super) fn displace(&self, rival: ConflictingSession<'_>) -> Option<DisplacedSession> {
+        (rival.session != self.session).then_some(DisplacedSession {
             session: rival.session,
             is_pending: rival.is_pending,
             has_other_name: rival.user != self.user,
@@ -135,7 +138,7 @@ impl Claim<'_> {
     }
 }
 
-impl Displaced {
+impl DisplacedSession {
     /// Returns the key by which the new session's row refers to the displaced session.
     pub fn key(self) -> SessionKey {
         SessionKey {

@@ -7,7 +7,7 @@ use holdfast_config::radius_attributes::AttributeName;
 use holdfast_management::api::AttributeCount;
 use holdfast_telemetry::metrics::CounterRow;
 
-use super::radius::attribute_results::{Finding, Outcome};
+use super::radius::attribute_results::{AttributeResult, Outcome};
 
 /// Maximum attributes that are counted by name. The server controls the names, so all further attributes
 /// share the row [`OTHERS`].
@@ -16,7 +16,7 @@ const OTHERS: &str = "(others)";
 
 /// What happened to an attribute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Fate {
+enum Disposition {
     Rejected,
     Ignored,
 }
@@ -31,16 +31,16 @@ struct Count {
 /// Counts of ignored and rejected attributes since the process started. The key `None` collects the
 /// attributes beyond [`NAMES_MAX`].
 #[derive(Debug, Default)]
-pub struct AttributeCounts(BTreeMap<(Fate, Option<AttributeName>), Count>);
+pub struct AttributeCounts(BTreeMap<(Disposition, Option<AttributeName>), Count>);
 
 impl AttributeCounts {
     /// Counts an attribute's outcome. Returns true the first time that this combination of attribute, outcome
     /// and reason occurs.
-    pub fn note(&mut self, finding: &Finding<'_>) -> bool {
+    pub fn note(&mut self, finding: &AttributeResult<'_>) -> bool {
         let (fate, reason) = match finding.outcome {
             Outcome::Applied | Outcome::IgnoredOnPurpose | Outcome::UnknownName(_) => return false,
-            Outcome::Ignored(reason) | Outcome::Invalid(reason) => (Fate::Ignored, reason),
-            Outcome::Rejected(reason) => (Fate::Rejected, reason),
+            Outcome::Ignored(reason) | Outcome::Invalid(reason) => (Disposition::Ignored, reason),
+            Outcome::Rejected(reason) => (Disposition::Rejected, reason),
         };
         let mut key = (fate, Some(finding.item.name.clone()));
         if self.0.len() >= NAMES_MAX && !self.0.contains_key(&key) {
@@ -62,9 +62,9 @@ impl AttributeCounts {
 
     /// Returns the counts for `holdfast status`, with rejections first.
     pub fn report(&self) -> Vec<AttributeCount> {
-        let row = |((fate, name), count): (&(Fate, Option<AttributeName>), &Count)| AttributeCount {
+        let row = |((fate, name), count): (&(Disposition, Option<AttributeName>), &Count)| AttributeCount {
             attribute: name.as_ref().map_or(OTHERS.to_owned(), ToString::to_string),
-            rejected: *fate == Fate::Rejected,
+            rejected: *fate == Disposition::Rejected,
             count: count.times,
             reason: count.reasons.last().copied().unwrap_or_default().to_owned(),
         };
@@ -101,7 +101,7 @@ mod tests {
         builder.vendor(vendor, 200, b"x");
         let octets = builder.finish_reply(b"s", &[0; 16]).expect("it fits");
         let item = items(&Packet::parse(&octets).expect("well-formed")).remove(0);
-        counts.note(&Finding { item, outcome })
+        counts.note(&AttributeResult { item, outcome })
     }
 
     fn shown(counts: &AttributeCounts) -> Vec<String> {
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn each_reason_is_new_once_and_a_reload_forgets_what_is_ignored_on_purpose() {
+    fn reason_is_reported_once_and_reload_clears_ignored_attributes() {
         let mut counts = AttributeCounts::default();
         let outcomes = [
             Outcome::Ignored("a"),

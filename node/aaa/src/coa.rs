@@ -16,6 +16,6 @@ pub mod immutable_attributes;
 pub mod server;
 pub mod session_match;
 
-pub use ack_nak::{ErrorCause, Refusal};
-pub use server::{Arrival, Dropped, Request, Server};
-pub use session_match::Wanted;
+pub use ack_nak::{ErrorCause, NakReason};
+pub use server::{CoaAction, CoaDropReason, Request, Server};
+pub use session_match::SessionSelector;

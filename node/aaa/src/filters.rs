@@ -8,11 +8,11 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use holdfast_config::FilterConfig;
 use holdfast_config::radius_attributes::{Direction, Family};
-use holdfast_dataplane::filter::{Answer, Counts, Filter, FilterSet, Rule};
+use holdfast_dataplane::filter::{DenyReply, Filter, FilterCounters, FilterSet, Rule};
 use holdfast_telemetry::metrics::CounterRow;
 
 /// The filter name used for rules that a RADIUS server sends inline.
-const BROUGHT: &str = "nas-filter-rule";
+const INLINE_FILTER_NAME: &str = "nas-filter-rule";
 
 /// The traffic that a session's filter applies to. A session's row stores it as a suffix of the filter's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -121,10 +121,10 @@ pub struct Filters {
     /// In configuration order.
     filters: Vec<Arc<Filter>>,
     /// Each filter's reply to a denied packet.
-    answers: Vec<Answer>,
+    answers: Vec<DenyReply>,
     by_name: HashMap<String, usize>,
     /// Shared counters for all inline rules from RADIUS servers.
-    brought: Arc<Counts>,
+    brought: Arc<FilterCounters>,
 }
 
 impl Filters {
@@ -189,7 +189,12 @@ impl Filters {
                 .map(|rule| rule.parse::<Rule>().map_err(|_| rule.as_str()));
             let rules = rules.collect::<Result<_, _>>()?;
             let counts = self.brought.clone();
-            filters.push(Arc::new(Filter::new(BROUGHT, rules, Answer::Prohibited, counts)));
+            filters.push(Arc::new(Filter::new(
+                INLINE_FILTER_NAME,
+                rules,
+                DenyReply::Prohibited,
+                counts,
+            )));
         }
         Ok(FilterSet::Filters(filters))
     }
@@ -197,12 +202,12 @@ impl Filters {
     /// Returns the metrics for denied packets and redirects.
     pub fn counters(&self) -> Vec<CounterRow> {
         let named = self.filters.iter().map(|filter| (filter.name(), filter.counts()));
-        let all = named.chain([(BROUGHT, &self.brought)]);
+        let all = named.chain([(INLINE_FILTER_NAME, &self.brought)]);
         all.flat_map(|(name, counts)| rows(name, counts)).collect()
     }
 }
 
-fn rows(name: &str, counts: &Counts) -> [CounterRow; 3] {
+fn rows(name: &str, counts: &FilterCounters) -> [CounterRow; 3] {
     let filter = ("filter", name.to_owned());
     let denied = |direction: &str, value: &AtomicU64| {
         let labels = [filter.clone(), ("direction", direction.to_owned())];

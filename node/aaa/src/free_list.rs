@@ -6,14 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use holdfast_config::pool_slices::Part;
+use holdfast_config::pool_slices::PoolPart;
 use holdfast_protocol::Group;
 
-use super::pool::Seat;
+use super::pool::AllocationRequest;
 
 /// The conditions under which a released address or prefix may be assigned to another user.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Rest {
+pub(super) struct HoldDown {
     pub(super) free_at: Duration,
     /// The Raft log index of the release, or a later one. A node that has not applied this index may still
     /// forward to the previous user.
@@ -21,14 +21,14 @@ pub(super) struct Rest {
 }
 
 /// An integer that identifies an address or a prefix in its pool.
-pub(super) trait Number: Copy + Ord {
+pub(super) trait PoolIndex: Copy + Ord {
     /// Returns the previous value, which must exist.
     fn before(self) -> Self;
     /// Returns the next value, which must exist.
     fn after(self) -> Self;
 }
 
-impl Number for u32 {
+impl PoolIndex for u32 {
     fn before(self) -> Self {
         self - 1
     }
@@ -38,7 +38,7 @@ impl Number for u32 {
     }
 }
 
-impl Number for u128 {
+impl PoolIndex for u128 {
     fn before(self) -> Self {
         self - 1
     }
@@ -50,12 +50,12 @@ impl Number for u128 {
 
 /// The free addresses or prefixes of a pool, with one bin per part of the pool.
 #[derive(Debug)]
-pub(super) struct Bins<N> {
+pub(super) struct FreeList<N> {
     /// Empty bins are removed.
-    bins: BTreeMap<Part, Bin<N>>,
+    bins: BTreeMap<PoolPart, Bin<N>>,
 }
 
-impl<N> Default for Bins<N> {
+impl<N> Default for FreeList<N> {
     fn default() -> Self {
         let bins = BTreeMap::new();
         Self { bins }
@@ -68,7 +68,7 @@ struct Bin<N> {
     /// Entries that were never assigned, as inclusive ranges from key to value.
     fresh: BTreeMap<N, N>,
     /// Released entries with their hold-downs, oldest first.
-    released: BTreeSet<(Rest, N)>,
+    released: BTreeSet<(HoldDown, N)>,
 }
 
 impl<N> Default for Bin<N> {
@@ -80,7 +80,7 @@ impl<N> Default for Bin<N> {
     }
 }
 
-impl<N: Number> Bin<N> {
+impl<N: PoolIndex> Bin<N> {
     fn is_empty(&self) -> bool {
         self.fresh.is_empty() && self.released.is_empty()
     }
@@ -103,26 +103,26 @@ impl<N: Number> Bin<N> {
     }
 }
 
-impl<N: Number> Bins<N> {
+impl<N: PoolIndex> FreeList<N> {
     /// Adds an inclusive range of never-assigned entries.
-    pub(super) fn add(&mut self, part: Part, first: N, last: N) {
+    pub(super) fn add(&mut self, part: PoolPart, first: N, last: N) {
         self.bins.entry(part).or_default().fresh.insert(first, last);
     }
 
     /// Removes a never-assigned entry that is now assigned or reserved.
-    pub(super) fn take(&mut self, part: Part, number: N) {
+    pub(super) fn take(&mut self, part: PoolPart, number: N) {
         self.change(part, |bin| bin.take(number));
     }
 
     /// Adds a released entry with its hold-down.
-    pub(super) fn put(&mut self, part: Part, rest: Rest, number: N) {
+    pub(super) fn add_released(&mut self, part: PoolPart, rest: HoldDown, number: N) {
         let bin = self.bins.entry(part).or_default();
         bin.take(number);
         bin.released.insert((rest, number));
     }
 
-    /// Removes an entry that was added with [`Self::put`] and is now assigned again.
-    pub(super) fn take_back(&mut self, part: Part, rest: Rest, number: N) {
+    /// Removes an entry that was added with [`Self::add_released`] and is now assigned again.
+    pub(super) fn remove_released(&mut self, part: PoolPart, rest: HoldDown, number: N) {
         self.change(part, |bin| {
             bin.released.remove(&(rest, number));
         });
@@ -138,35 +138,36 @@ impl<N: Number> Bins<N> {
         &self,
         now: Duration,
         wait: Duration,
-        seat: Seat<'_>,
+        seat: AllocationRequest<'_>,
         blocked: &dyn Fn(N) -> Option<(N, N)>,
     ) -> Option<N> {
-        let may = |rest: Rest| {
+        let may = |rest: HoldDown| {
             let known = rest.index <= seat.horizon || rest.free_at + wait <= now;
             rest.free_at <= now && known
         };
-        let own = |(part, _): &(Part, &Bin<N>)| part.each_group().all(seat.is_own);
-        let home = Part::of_group(seat.group).filter_map(|part| Some((part, self.bins.get(&part)?)));
-        let rested = |bins: &mut dyn Iterator<Item = (Part, &Bin<N>)>| rested(bins, may, blocked);
-        lowest(home.clone(), blocked)
+        let own = |(part, _): &(PoolPart, &Bin<N>)| part.each_group().all(seat.is_own);
+        let home = PoolPart::of_group(seat.group).filter_map(|part| Some((part, self.bins.get(&part)?)));
+        let rested =
+            |bins: &mut dyn Iterator<Item = (PoolPart, &Bin<N>)>| oldest_released(bins, may, blocked);
+        lowest_unused(home.clone(), blocked)
             .or_else(|| rested(&mut home.clone()))
-            .or_else(|| lowest(self.around(seat.group).filter(own), blocked))
-            .or_else(|| rested(&mut self.around(seat.group).filter(own)))
-            .or_else(|| highest(self.around(seat.group), blocked))
-            .or_else(|| rested(&mut self.around(seat.group)))
+            .or_else(|| lowest_unused(self.bins_starting_at(seat.group).filter(own), blocked))
+            .or_else(|| rested(&mut self.bins_starting_at(seat.group).filter(own)))
+            .or_else(|| highest_unused(self.bins_starting_at(seat.group), blocked))
+            .or_else(|| rested(&mut self.bins_starting_at(seat.group)))
     }
 
     /// Returns whether the hold-down time of any entry has passed, even if a node may still forward to its
     /// previous user.
-    pub(super) fn has_rested(&self, now: Duration) -> bool {
+    pub(super) fn has_expired_hold_down(&self, now: Duration) -> bool {
         let mut first = self.bins.values().filter_map(|bin| bin.released.first());
         first.any(|(rest, _)| rest.free_at <= now)
     }
 
     /// Iterates over all bins, starting at the group's own and wrapping around. Groups that have exhausted
     /// their own slices therefore search different bins first.
-    fn around(&self, group: Group) -> impl Iterator<Item = (Part, &Bin<N>)> {
-        Part::of_group(group).flat_map(|home| {
+    fn bins_starting_at(&self, group: Group) -> impl Iterator<Item = (PoolPart, &Bin<N>)> {
+        PoolPart::of_group(group).flat_map(|home| {
             let behind = self.bins.range(home.to_last());
             let before = self.bins.range(home.from_first());
             behind
@@ -175,7 +176,7 @@ impl<N: Number> Bins<N> {
         })
     }
 
-    fn change(&mut self, part: Part, change: impl FnOnce(&mut Bin<N>)) {
+    fn change(&mut self, part: PoolPart, change: impl FnOnce(&mut Bin<N>)) {
         let Some(bin) = self.bins.get_mut(&part) else {
             return;
         };
@@ -187,8 +188,8 @@ impl<N: Number> Bins<N> {
 }
 
 /// Returns the lowest never-assigned entry of the first bin that has one.
-fn lowest<'a, N: Number + 'a>(
-    mut bins: impl Iterator<Item = (Part, &'a Bin<N>)>,
+fn lowest_unused<'a, N: PoolIndex + 'a>(
+    mut bins: impl Iterator<Item = (PoolPart, &'a Bin<N>)>,
     blocked: &dyn Fn(N) -> Option<(N, N)>,
 ) -> Option<N> {
     let free = |(first, last): (&N, &N)| {
@@ -203,8 +204,8 @@ fn lowest<'a, N: Number + 'a>(
 
 /// Returns the highest never-assigned entry of the first bin that has one. This avoids collisions with the
 /// slice's owner, which allocates from the low end.
-fn highest<'a, N: Number + 'a>(
-    mut bins: impl Iterator<Item = (Part, &'a Bin<N>)>,
+fn highest_unused<'a, N: PoolIndex + 'a>(
+    mut bins: impl Iterator<Item = (PoolPart, &'a Bin<N>)>,
     blocked: &dyn Fn(N) -> Option<(N, N)>,
 ) -> Option<N> {
     let free = |(first, last): (&N, &N)| {
@@ -218,12 +219,12 @@ fn highest<'a, N: Number + 'a>(
 }
 
 /// Returns the entry that was released longest ago, if its hold-down has ended.
-fn rested<'a, N: Number + 'a>(
-    bins: impl Iterator<Item = (Part, &'a Bin<N>)>,
-    may: impl Fn(Rest) -> bool,
+fn oldest_released<'a, N: PoolIndex + 'a>(
+    bins: impl Iterator<Item = (PoolPart, &'a Bin<N>)>,
+    may: impl Fn(HoldDown) -> bool,
     blocked: &dyn Fn(N) -> Option<(N, N)>,
 ) -> Option<N> {
-    let free = |(_, number): &&(Rest, N)| blocked(*number).is_none();
+    let free = |(_, number): &&(HoldDown, N)| blocked(*number).is_none();
     bins.filter_map(|(_, bin)| bin.released.iter().find(free))
         .filter(|(rest, _)| may(*rest))
         .min()

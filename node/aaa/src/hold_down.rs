@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use holdfast_cluster::limits::TABLE_TIME_STEP_MS;
 
-use super::free_list::Rest;
+use super::free_list::HoldDown;
 
 /// Maximum expired entries to remove per release. Removing all entries of a mass disconnect at once would
 /// stall the table's thread.
@@ -17,22 +17,22 @@ const EXPIRED_PER_RELEASE: usize = 16;
 
 /// The previous user of a released network, and its hold-down.
 #[derive(Clone, Debug)]
-pub(super) struct Last {
+pub(super) struct HoldDownEntry {
     pub(super) user: String,
-    pub(super) rest: Rest,
+    pub(super) rest: HoldDown,
 }
 
 /// The networks in hold-down. The map grows only while none of its entries has expired.
 #[derive(Debug)]
-pub(super) struct Resting<N> {
-    last: BTreeMap<N, Last>,
+pub(super) struct HoldDownTracker<N> {
+    last: BTreeMap<N, HoldDownEntry>,
     /// The entries ordered by the end of their hold-down.
     order: BTreeSet<(Duration, N)>,
     /// No hold-down ends before this time, because a node that is no longer a member may forward until then.
     pub(super) not_before: Duration,
 }
 
-impl<N> Default for Resting<N> {
+impl<N> Default for HoldDownTracker<N> {
     fn default() -> Self {
         Self {
             last: BTreeMap::new(),
@@ -42,9 +42,9 @@ impl<N> Default for Resting<N> {
     }
 }
 
-impl<N: Copy + Ord> Resting<N> {
+impl<N: Copy + Ord> HoldDownTracker<N> {
     /// Starts the hold-down of a network that the table has released.
-    pub(super) fn begin(&mut self, now: Duration, network: N, user: &str, rest: Rest) {
+    pub(super) fn begin(&mut self, now: Duration, network: N, user: &str, rest: HoldDown) {
         for _ in 0..EXPIRED_PER_RELEASE {
             match self.order.first() {
                 Some(&(free_at, rested)) if free_at <= now => self.end(rested),
@@ -53,7 +53,7 @@ impl<N: Copy + Ord> Resting<N> {
         }
         self.end(network);
         let user = user.to_owned();
-        self.last.insert(network, Last { user, rest });
+        self.last.insert(network, HoldDownEntry { user, rest });
         self.order.insert((rest.free_at, network));
     }
 
@@ -66,7 +66,7 @@ impl<N: Copy + Ord> Resting<N> {
         user: &str,
         rests_ms: u64,
         index: u64,
-    ) -> Rest {
+    ) -> HoldDown {
         // Add a margin, because table time advances in steps.
         let left = Duration::from_millis(if rests_ms > 0 {
             rests_ms + TABLE_TIME_STEP_MS
@@ -74,7 +74,7 @@ impl<N: Copy + Ord> Resting<N> {
             0
         });
         let free_at = (now + left).max(self.not_before);
-        let rest = Rest { free_at, index };
+        let rest = HoldDown { free_at, index };
         // The table erases the names of users who left long ago. Skip such entries, so that the user is not
         // refused a fixed address.
         if rests_ms > 0 || (free_at > now && !user.is_empty()) {
@@ -97,20 +97,20 @@ impl<N: Copy + Ord> Resting<N> {
     }
 
     /// All entries, some of which may have expired.
-    pub(super) fn all(&self) -> &BTreeMap<N, Last> {
+    pub(super) fn all(&self) -> &BTreeMap<N, HoldDownEntry> {
         &self.last
     }
 }
 
-impl Last {
-    pub(super) fn still_rests(&self, now: Duration) -> bool {
+impl HoldDownEntry {
+    pub(super) fn is_active(&self, now: Duration) -> bool {
         self.rest.free_at > now
     }
 
     /// Returns whether another user may get the network immediately as a fixed assignment. Every member that
     /// still forwards must have applied the release. The previous user's exact name must also be known,
     /// because the network is claimed under that name (`lns::inherited`).
-    pub(super) fn may_be_succeeded(&self, horizon: u64) -> bool {
+    pub(super) fn can_be_reassigned(&self, horizon: u64) -> bool {
         !self.user.is_empty() && self.rest.index <= horizon
     }
 }
@@ -121,13 +121,13 @@ mod tests {
 
     #[test]
     fn the_entries_of_a_mass_disconnect_expire_a_few_at_a_time() {
-        let (mut resting, period) = (Resting::default(), Duration::from_secs(30));
+        let (mut resting, period) = (HoldDownTracker::default(), Duration::from_secs(30));
         let mut release = |now, network| {
             resting.begin(
                 now,
                 network,
                 "ada",
-                Rest {
+                HoldDown {
                     free_at: now + period,
                     index: 0,
                 },

@@ -27,11 +27,11 @@ pub mod prefixes;
 pub mod radius;
 pub mod unknown_policies;
 
-pub use address_conflict::Claim;
+pub use address_conflict::FixedAddressClaim;
 pub use attribute_counts::AttributeCounts;
 pub use filters::Filters;
 pub use local_users::{LocalUsers, Rejection};
 pub use policy::Policies;
-pub use pool::{PickError, Pools, Seat};
+pub use pool::{AllocationError, AllocationRequest, Pools};
 pub use prefixes::Prefixes;
 pub use unknown_policies::UnknownNames;

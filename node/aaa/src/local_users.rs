@@ -13,11 +13,11 @@ use holdfast_ppp::{AuthRequest, Secret};
 use holdfast_telemetry::names;
 use ipnet::Ipv6Net;
 
-use super::address_conflict::SameUser;
+use super::address_conflict::UserNameMatcher;
 
 /// Dummy password that an unknown user's credentials are checked against, to equalize timing. The result is
 /// ignored.
-const DECOY: [u8; 16] = [0; 16];
+const DUMMY_PASSWORD: [u8; 16] = [0; 16];
 
 /// All local users by name.
 #[derive(Debug)]
@@ -25,7 +25,7 @@ pub struct LocalUsers {
     users: HashMap<Vec<u8>, LocalUser>,
     /// Maps a case-folded name to the configured name, or to `None` if several names differ only in case.
     in_small_letters: HashMap<Vec<u8>, Option<Vec<u8>>>,
-    same_user: SameUser,
+    same_user: UserNameMatcher,
     decoy: Secret,
 }
 
@@ -64,9 +64,9 @@ pub enum Rejection {
 
 impl LocalUsers {
     /// Loads the users and the default realm of a configuration. A reload creates a new instance.
-    pub fn of(config: &Config) -> Self {
+    pub fn from_config(config: &Config) -> Self {
         Self {
-            same_user: SameUser::of(config),
+            same_user: UserNameMatcher::from_config(config),
             ..Self::new(&config.users)
         }
     }
@@ -96,7 +96,7 @@ impl LocalUsers {
                 .and_modify(|only| *only = None)
                 .or_insert(Some(name.to_vec()));
         }
-        let same_user = SameUser::new(users);
+        let same_user = UserNameMatcher::new(users);
         let users = users
             .iter()
             .map(|config| (config.name.clone().into_bytes(), user(config)))
@@ -105,12 +105,12 @@ impl LocalUsers {
             users,
             in_small_letters,
             same_user,
-            decoy: Secret::new(DECOY),
+            decoy: Secret::new(DUMMY_PASSWORD),
         }
     }
 
     /// Returns the matcher that decides whether two names belong to the same user.
-    pub fn same_user(&self) -> &SameUser {
+    pub fn same_user(&self) -> &UserNameMatcher {
         &self.same_user
     }
 
@@ -162,7 +162,7 @@ impl LocalUsers {
             mppe_keys: Keys::of_server(request, &user.password),
             ..Profile::default()
         };
-        within_limit(&profile, open_sessions)?;
+        check_session_limit(&profile, open_sessions)?;
         Ok(profile)
     }
 }
@@ -171,7 +171,10 @@ impl LocalUsers {
 ///
 /// # Errors
 /// The user has reached the limit.
-pub fn within_limit(profile: &Profile, open_sessions: impl FnOnce(&str) -> u32) -> Result<(), Rejection> {
+pub fn check_session_limit(
+    profile: &Profile,
+    open_sessions: impl FnOnce(&str) -> u32,
+) -> Result<(), Rejection> {
     // A fixed address already limits its user to one session, because a new login replaces the stale session.
     let (Some(limit), None | Some(Assignment::Pool(_))) = (profile.max_sessions, &profile.ipv4) else {
         return Ok(());
@@ -245,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn right_and_wrong() {
+    fn pap_accepts_only_the_correct_password() {
         let users = users();
         let grant = users.judge(&pap("ada", b"secret"), |_| 0).expect("accepted");
         assert_eq!(
@@ -261,7 +264,7 @@ mod tests {
         assert_eq!(judge("", b""), Err(Rejection::UnknownUser));
         assert_eq!(judge("ada", b""), Err(Rejection::WrongPassword));
         assert_eq!(
-            judge("eve", &DECOY),
+            judge("eve", &DUMMY_PASSWORD),
             Err(Rejection::UnknownUser),
             "the decoy opens no door"
         );
@@ -272,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn each_family_may_be_left_out_and_prefixes_may_be_fixed() {
+    fn address_families_can_be_disabled_and_prefixes_can_be_fixed() {
         let of = |user: UserConfig| {
             let users = LocalUsers::new(&[user]);
             users.judge(&pap("ada", b"secret"), |_| 0).expect("accepted")
@@ -310,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn chap_and_no_proof() {
+    fn chap_response_is_verified_and_missing_credentials_are_rejected() {
         let users = users();
         let request = |response: u128| AuthRequest {
             name: b"ada".to_vec(),
@@ -334,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn sessions_of_a_user() {
+    fn max_sessions_is_enforced_except_for_fixed_addresses() {
         let users = users();
         let judge = |open: u32| {
             users.judge(

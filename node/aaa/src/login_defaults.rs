@@ -23,7 +23,7 @@ pub enum NoAddress {
 ///
 /// # Errors
 /// The subscriber would have no address.
-pub fn complete(config: &Config, lac: &str, profile: &mut Profile) -> Result<(), NoAddress> {
+pub fn apply_defaults(config: &Config, lac: &str, profile: &mut Profile) -> Result<(), NoAddress> {
     let login = &config.login;
     let lac = config.lac_named(lac);
     let named = |kind: fn(&DefaultPools) -> &Option<String>| {
@@ -134,7 +134,7 @@ mod tests {
     fn completed(login: &str, lac: &str, mut profile: Profile) -> Result<Profile, NoAddress> {
         let text = format!("{POOLS}\n[login]\n{login}");
         let config = Config::parse(Path::new("h.toml"), &text, []).expect("valid");
-        complete(&config, lac, &mut profile).map(|()| profile)
+        apply_defaults(&config, lac, &mut profile).map(|()| profile)
     }
 
     fn pool(name: &str) -> Option<Assignment> {

@@ -30,7 +30,7 @@ pub struct Policies {
 )]
 pub struct UnknownPolicy(pub String);
 
-struct Completed {
+struct AppliedPolicies {
     /// The unknown names that the fallback policy replaced.
     unknown: Vec<String>,
     /// Whether a policy is named for the upload, and for the download.
@@ -78,7 +78,7 @@ impl Policies {
 
     /// Like [`Self::complete`], but also applies `[aaa] default_policy` to each direction that has no policy.
     pub fn complete_login(&self, profile: &mut Profile) -> Result<Vec<String>, UnknownPolicy> {
-        let Completed { unknown, has_policy } = self.apply(profile)?;
+        let AppliedPolicies { unknown, has_policy } = self.apply(profile)?;
         let scope = match has_policy {
             [true, true] => return Ok(unknown),
             [true, false] => Scope::both_families(Direction::Down),
@@ -86,7 +86,7 @@ impl Policies {
             [false, false] => Scope::ALL,
         };
         if let Some(default) = self.default.as_ref().and_then(|name| self.by_name.get(name)) {
-            fill(profile, default, scope.direction);
+            apply_policy(profile, default, scope.direction);
             for filter in &default.filters {
                 self.add_filter(&mut profile.service.filters, scope.name(filter));
             }
@@ -103,7 +103,7 @@ impl Policies {
         self.apply(profile).map(|completed| completed.unknown)
     }
 
-    fn apply(&self, profile: &mut Profile) -> Result<Completed, UnknownPolicy> {
+    fn apply(&self, profile: &mut Profile) -> Result<AppliedPolicies, UnknownPolicy> {
         let service = &mut profile.service;
         let up = std::mem::take(&mut service.policy);
         let down = std::mem::take(&mut service.policy_down);
@@ -131,7 +131,7 @@ impl Policies {
             let brought = match self.by_name.get(name) {
                 Some(policy) => {
                     let direction = direction.or(scope.direction);
-                    fill(profile, policy, direction);
+                    apply_policy(profile, policy, direction);
                     has_policy[Direction::Up as usize] |= direction != Some(Direction::Down);
                     has_policy[Direction::Down as usize] |= direction != Some(Direction::Up);
                     policy.filters.iter().map(|filter| scope.name(filter)).collect()
@@ -143,7 +143,7 @@ impl Policies {
             }
         }
         profile.service.filters = filters;
-        Ok(Completed { unknown, has_policy })
+        Ok(AppliedPolicies { unknown, has_policy })
     }
 
     /// Adds a filter name unless it is already listed. Entries for both directions are merged into one name
@@ -187,7 +187,7 @@ impl Policies {
             service,
             ..Profile::default()
         };
-        let Completed {
+        let AppliedPolicies {
             mut unknown,
             has_policy: [up, down],
         } = self.apply(&mut profile)?;
@@ -217,7 +217,7 @@ impl Policies {
 
 /// Copies a policy's values into the unset fields of a profile, for one `direction` or, with `None`, for
 /// both.
-fn fill(profile: &mut Profile, policy: &PolicyConfig, direction: Option<Direction>) {
+fn apply_policy(profile: &mut Profile, policy: &PolicyConfig, direction: Option<Direction>) {
     let seconds = |timeout: std::time::Duration| u32::try_from(timeout.as_secs()).unwrap_or(u32::MAX);
     let service = &mut profile.service;
     if service.policy.is_empty() {
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_fills_what_the_profile_leaves_open() {
+    fn policy_fills_only_unset_profile_fields() {
         let mut own = profile("basic", &[], 7_000);
         policies().complete(&mut own).expect("it is there");
         let service = &own.service;
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn filters_are_those_of_the_policies_and_those_that_are_named() {
+    fn policy_filters_and_named_filters_are_combined() {
         for (policy, named, expected) in [
             ("basic", &[][..], &["no-mail"][..]),
             ("", &["garden"], &["garden"]),
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn another_policy_brings_its_rates() {
+    fn coa_policy_change_replaces_rates_but_filter_change_does_not() {
         let named = |names: &[&str]| Change {
             filters: Some(names.iter().map(|name| (*name).to_owned()).collect()),
             session_timeout_s: Some(9),
@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_is_not_there_is_named() {
+    fn unknown_policy_is_named_in_the_error() {
         let unknown = UnknownPolicy("gold".to_owned());
         assert_eq!(
             policies().complete(&mut profile("gold", &[], 0)),
@@ -392,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn the_fallback_stands_for_what_is_not_there() {
+    fn fallback_policy_replaces_unknown_names_at_login_but_not_in_coa() {
         let policies = Policies {
             fallback: Some("basic".to_owned()),
             ..policies()

@@ -2,15 +2,15 @@
 //!
 //! An allocation is tentative until the session table accepts it, because `apply` enforces that addresses are
 //! unique in the cluster. This module only makes rejections rare. It prefers the user's last address, then an
-//! address from the slices of the session's tunnel group ([`holdfast_config::pool_slices`]), then any other. Within
-//! each of these it prefers an address that was never used, then the one released longest ago (see
+//! address from the slices of the session's tunnel group ([`holdfast_config::pool_slices`]), then any other.
+//! Within each of these it prefers an address that was never used, then the one released longest ago (see
 //! `free_addresses` and [`super::free_list`]), and takes an address that ends in .0 or .255 last. Members
 //! therefore seldom pick the same address, and each owner announces whole slices.
 //!
 //! A released address is in hold-down for 30 s before another user gets it, because packets for the previous
 //! user may still be in flight. The same user can get it back at once. In a cluster, the hold-down continues
-//! until every node that still forwards has applied the release ([`Seat::horizon`]), or until any node that
-//! has not must have stopped forwarding.
+//! until every node that still forwards has applied the release ([`AllocationRequest::horizon`]), or until
+//! any node that has not must have stopped forwarding.
 //!
 //! ```text
 //!            reserve              confirm            release
@@ -28,28 +28,28 @@ use std::time::Duration;
 
 use compact_str::CompactString;
 use holdfast_cluster::limits::{ADDRESS_REST_MS, TABLE_TIME_STEP_MS};
-use holdfast_config::{PoolConfig, UserConfig, is_host, odd_end};
+use holdfast_config::{PoolConfig, UserConfig, ends_in_0_or_255, is_host};
 use holdfast_management::api::PoolStatus;
 use holdfast_protocol::{Group, SessionIds};
 use ipnet::Ipv4Net;
 
-use self::free_addresses::Stock;
-use super::address_conflict::{Claim, Displaced, Rival, SameUser};
-use super::free_list::Rest;
-use super::hold_down::{Last, Resting};
+use self::free_addresses::FreeAddresses;
+use super::address_conflict::{ConflictingSession, DisplacedSession, FixedAddressClaim, UserNameMatcher};
+use super::free_list::HoldDown;
+use super::hold_down::{HoldDownEntry, HoldDownTracker};
 
 mod free_addresses;
 mod restore;
 
 /// Time before a released address may be assigned to another user. It is slightly longer than the table's 30
 /// s, because table time advances in steps.
-pub const REST: Duration = Duration::from_millis(ADDRESS_REST_MS + 2 * TABLE_TIME_STEP_MS);
+pub const HOLD_DOWN_TIME: Duration = Duration::from_millis(ADDRESS_REST_MS + 2 * TABLE_TIME_STEP_MS);
 /// A reservation that is neither confirmed nor cancelled expires after this time, which exceeds the longest
 /// session setup.
-pub const RESERVATION_LIFE: Duration = Duration::from_secs(11 * 60);
+pub const RESERVATION_TIMEOUT: Duration = Duration::from_secs(11 * 60);
 
 /// Added to the "pool exhausted" message if addresses are held down for longer than 30 s.
-const WAITING: &str = " (up to isolation_limit while a member is down: start or remove that member, see \
+const EXTENDED_HOLD_DOWN_HINT: &str = " (up to isolation_limit while a member is down: start or remove that member, see \
     \"holdfast cluster status\"; also after a promotion)";
 
 /// The node's IPv4 pools and address assignments. All `now` arguments are relative to the same arbitrary
@@ -66,10 +66,10 @@ pub struct Pools {
     reservations: BTreeSet<(Duration, Ipv4Addr)>,
     released: BTreeMap<Ipv4Addr, Released>,
     /// Addresses in hold-down, which the session table assigns only to their previous user.
-    resting: Resting<Ipv4Addr>,
-    /// The address that each user released last, while it is still in `released`; by [`SameUser::key`].
+    resting: HoldDownTracker<Ipv4Addr>,
+    /// The address that each user released last, while it is still in `released`; by [`UserNameMatcher::key`].
     last: HashMap<Vec<u8>, Ipv4Addr>,
-    users: SameUser,
+    users: UserNameMatcher,
     /// This long after its hold-down, an address may be reassigned even if some node has not applied its
     /// release.
     wait: Duration,
@@ -79,7 +79,7 @@ pub struct Pools {
 struct Pool {
     config: PoolConfig,
     /// The addresses that can be allocated, which excludes held, fixed and gateway addresses.
-    stock: Stock,
+    stock: FreeAddresses,
     /// Number of allocations that failed because the pool was exhausted.
     exhausted: u64,
     /// The pool's prefixes in earlier configurations, including those that a reload has removed.
@@ -88,7 +88,7 @@ struct Pool {
 
 /// The context in which an address or prefix is allocated for a session.
 #[derive(Clone, Copy)]
-pub struct Seat<'a> {
+pub struct AllocationRequest<'a> {
     /// The session's tunnel group.
     pub group: Group,
     /// Returns whether this node owns a group. Other nodes rarely allocate from the slices of such a group.
@@ -98,7 +98,7 @@ pub struct Seat<'a> {
     pub horizon: u64,
 }
 
-impl fmt::Debug for Seat<'_> {
+impl fmt::Debug for AllocationRequest<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Seat")
             .field("group", &self.group)
@@ -110,20 +110,20 @@ impl fmt::Debug for Seat<'_> {
 #[derive(Debug)]
 struct Holder {
     user: CompactString,
-    hold: Hold,
+    hold: AssignmentState,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Reservation {
     since: Duration,
     /// The hold-down that continues if the reservation is cancelled.
-    rest: Rest,
+    rest: HoldDown,
     /// The reserving session, if this is a fixed address.
     session: Option<SessionIds>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Hold {
+enum AssignmentState {
     /// Not in use yet. Boxed, because few addresses are in this state.
     Reserved(Box<Reservation>),
     /// In use by this session. The IDs ensure that the end of a replaced session does not free its
@@ -133,18 +133,18 @@ enum Hold {
 
 #[derive(Debug)]
 struct Released {
-    rest: Rest,
+    rest: HoldDown,
     user: CompactString,
 }
 
 /// Why an address could not be allocated.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum PickError {
+pub enum AllocationError {
     /// Every address is in use or in hold-down.
     #[error(
         "the pool \"{pool}\" has no free address: all {size} are in use or in the 30 s hold-down{}; \
          add a prefix to the pool and reload",
-        if *waiting { WAITING } else { "" }
+        if *waiting { EXTENDED_HOLD_DOWN_HINT } else { "" }
     )]
     Exhausted {
         /// Name of the pool.
@@ -191,7 +191,7 @@ impl Pools {
     }
 
     /// Sets the user name matcher. [`Self::configure`] resets it to one without a default realm.
-    pub fn set_same_user(&mut self, users: SameUser) {
+    pub fn set_user_matcher(&mut self, users: UserNameMatcher) {
         self.users = users;
     }
 
@@ -201,13 +201,13 @@ impl Pools {
         self.gateways = pools.iter().map(|pool| pool.gateway).collect();
         let fixed = |user: &UserConfig| user.address.map(|address| (address, user.name.clone()));
         self.fixed = users.iter().filter_map(fixed).collect();
-        self.users = SameUser::new(users);
+        self.users = UserNameMatcher::new(users);
         let old = std::mem::take(&mut self.pools);
         let old: HashMap<&str, &Pool> = old.iter().map(|pool| (pool.config.name.as_str(), pool)).collect();
         let earlier = |name: &str| old.get(name).copied();
         let pool = |config: &&PoolConfig| Pool {
             config: (*config).clone(),
-            stock: self.stock(config),
+            stock: self.build_free_list(config),
             exhausted: earlier(&config.name).map_or(0, |pool| pool.exhausted),
             former: earlier(&config.name).map_or_else(Vec::new, Pool::all_prefixes),
         };
@@ -215,17 +215,17 @@ impl Pools {
     }
 
     /// Builds a pool's free list from the current assignments.
-    fn stock(&self, config: &PoolConfig) -> Stock {
-        let mut stock = Stock::new(config);
+    fn build_free_list(&self, config: &PoolConfig) -> FreeAddresses {
+        let mut stock = FreeAddresses::new(config);
         let kept = self
             .gateways_in(config)
-            .chain(within(&self.fixed, config).map(|(address, _)| address));
-        let kept = kept.chain(within(&self.held, config).map(|(address, _)| address));
+            .chain(entries_in_pool(&self.fixed, config).map(|(address, _)| address));
+        let kept = kept.chain(entries_in_pool(&self.held, config).map(|(address, _)| address));
         kept.for_each(|address| stock.take(*address));
-        for (address, released) in within(&self.released, config) {
+        for (address, released) in entries_in_pool(&self.released, config) {
             stock.take(*address);
-            if self.is_for_anybody(*address) {
-                stock.put(released.rest, *address);
+            if self.is_dynamic(*address) {
+                stock.add_released(released.rest, *address);
             }
         }
         stock
@@ -243,7 +243,7 @@ impl Pools {
             address,
             Holder {
                 user: user.into(),
-                hold: Hold::InUse(session),
+                hold: AssignmentState::InUse(session),
             },
         );
     }
@@ -253,8 +253,8 @@ impl Pools {
     pub fn restore_released(&mut self, address: Ipv4Addr, user: &str, free_at: Duration, index: u64) {
         if !self.held.contains_key(&address) {
             let user = user.into();
-            let rest = Rest { free_at, index };
-            let hold = Hold::Reserved(Box::new(Reservation {
+            let rest = HoldDown { free_at, index };
+            let hold = AssignmentState::Reserved(Box::new(Reservation {
                 since: Duration::ZERO,
                 rest,
                 session: None,
@@ -271,8 +271,8 @@ impl Pools {
         now: Duration,
         pool: Option<&str>,
         user: &str,
-        seat: Seat<'_>,
-    ) -> Result<Ipv4Addr, PickError> {
+        seat: AllocationRequest<'_>,
+    ) -> Result<Ipv4Addr, AllocationError> {
         self.expire_reservations(now);
         let position = self.position(pool)?;
         let successor = |at: &usize| self.position(Some(self.pools[*at].config.next.as_deref()?)).ok();
@@ -283,33 +283,34 @@ impl Pools {
         let picked = chain.into_iter().find_map(|at| {
             let last = self.last_address(at, user);
             // A user whose last address ended in .0 or .255 gets a better one if there is any.
-            last.filter(|last| !odd_end(*last))
+            last.filter(|last| !ends_in_0_or_255(*last))
                 .or_else(|| self.pools[at].stock.pick(now, self.wait, seat))
                 .or(last)
         });
         let Some(address) = picked else {
             self.pools[position].exhausted += 1;
-            let waiting = self.pools[position].stock.has_rested(now) || now < self.resting.not_before;
+            let waiting =
+                self.pools[position].stock.has_expired_hold_down(now) || now < self.resting.not_before;
             let config = &self.pools[position].config;
-            return Err(PickError::Exhausted {
+            return Err(AllocationError::Exhausted {
                 pool: config.name.clone(),
                 size: self.size(config),
                 waiting,
             });
         };
-        self.keep_apart(now, address, user, None);
+        self.add_reservation(now, address, user, None);
         Ok(address)
     }
 
     /// Returns the index of the named pool, or else of the first default pool that is not being drained.
-    fn position(&self, name: Option<&str>) -> Result<usize, PickError> {
+    fn position(&self, name: Option<&str>) -> Result<usize, AllocationError> {
         let Some(name) = name else {
             let first = self
                 .pools
                 .iter()
                 .position(|pool| pool.config.default && !pool.config.drain);
             let all = || {
-                PickError::Draining(
+                AllocationError::Draining(
                     self.pools
                         .iter()
                         .find(|pool| pool.config.default)
@@ -319,8 +320,10 @@ impl Pools {
             return first.ok_or_else(all);
         };
         match self.pools.iter().position(|pool| pool.config.name == name) {
-            None => Err(PickError::NoPool(name.to_owned())),
-            Some(position) if self.pools[position].config.drain => Err(PickError::Draining(name.to_owned())),
+            None => Err(AllocationError::NoPool(name.to_owned())),
+            Some(position) if self.pools[position].config.drain => {
+                Err(AllocationError::Draining(name.to_owned()))
+            }
             Some(position) => Ok(position),
         }
     }
@@ -330,30 +333,30 @@ impl Pools {
         &mut self,
         now: Duration,
         address: Ipv4Addr,
-        claim: Claim<'_>,
-    ) -> Result<Option<Displaced>, PickError> {
+        claim: FixedAddressClaim<'_>,
+    ) -> Result<Option<DisplacedSession>, AllocationError> {
         self.expire_reservations(now);
         if let Some(last) = self.last_user(now, address, claim.user)
             && !self.users.matches(&last.user, claim.user)
-            && !last.may_be_succeeded(self.resting.horizon(now, claim.horizon))
+            && !last.can_be_reassigned(self.resting.horizon(now, claim.horizon))
         {
             let user = last.user.clone();
-            return Err(PickError::Resting { address, user });
+            return Err(AllocationError::Resting { address, user });
         }
         let holder = self.held.get(&address);
-        let rival = holder.and_then(Holder::rival);
+        let rival = holder.and_then(Holder::conflicting_session);
         if let Some(Holder { user, .. }) = holder
             && rival.is_none_or(|rival| rival.session != claim.session)
             && !claim.may_replace(&self.users, user)
         {
             let user = user.to_string();
-            return Err(PickError::Taken { address, user });
+            return Err(AllocationError::Taken { address, user });
         }
         let displaced = rival.and_then(|rival| claim.displace(rival));
         // An address in use stays in use: if the new login fails, the old session still has it.
         if rival.is_none_or(|rival| rival.is_pending) {
             self.cancel(address);
-            self.keep_apart(now, address, claim.user, Some(claim.session));
+            self.add_reservation(now, address, claim.user, Some(claim.session));
         }
         Ok(displaced)
     }
@@ -365,9 +368,9 @@ impl Pools {
     }
 
     /// Returns the previous user of an address in hold-down, unless that user's name is exactly `user`.
-    fn last_user(&self, now: Duration, address: Ipv4Addr, user: &str) -> Option<&Last> {
+    fn last_user(&self, now: Duration, address: Ipv4Addr, user: &str) -> Option<&HoldDownEntry> {
         let last = self.resting.all().get(&address)?;
-        (last.still_rests(now) && last.user != user).then_some(last)
+        (last.is_active(now) && last.user != user).then_some(last)
     }
 
     /// Returns the name under which the table still holds down an address that is reserved for `user`, if it
@@ -385,7 +388,7 @@ impl Pools {
     /// nothing if the address is in use.
     pub fn cancel(&mut self, address: Ipv4Addr) {
         if let Some(Holder {
-            hold: Hold::Reserved(reservation),
+            hold: AssignmentState::Reserved(reservation),
             ..
         }) = self.held.get(&address)
         {
@@ -397,13 +400,13 @@ impl Pools {
     /// in hold-down there. Starts a full hold-down.
     pub fn refused(&mut self, now: Duration, index: u64, address: Ipv4Addr) {
         if let Some(Holder {
-            hold: Hold::Reserved(_),
+            hold: AssignmentState::Reserved(_),
             user,
         }) = self.held.get(&address)
         {
             let user = user.clone();
-            let free_at = (now + REST).max(self.resting.not_before);
-            self.free(address, Rest { free_at, index });
+            let free_at = (now + HOLD_DOWN_TIME).max(self.resting.not_before);
+            self.free(address, HoldDown { free_at, index });
             self.last.remove(&self.users.key(&user));
         }
     }
@@ -411,10 +414,10 @@ impl Pools {
     /// Starts the hold-down of an address whose session the table removed by log index `index`. Does nothing
     /// if another session has taken over the address.
     pub fn release(&mut self, now: Duration, index: u64, address: Ipv4Addr, session: SessionIds) {
-        let ours = |holder: &&Holder| holder.hold == Hold::InUse(session);
+        let ours = |holder: &&Holder| holder.hold == AssignmentState::InUse(session);
         if let Some(holder) = self.held.get(&address).filter(ours) {
-            let free_at = (now + REST).max(self.resting.not_before);
-            let rest = Rest { free_at, index };
+            let free_at = (now + HOLD_DOWN_TIME).max(self.resting.not_before);
+            let rest = HoldDown { free_at, index };
             self.resting.begin(now, address, &holder.user, rest);
             self.free(address, rest);
         }
@@ -423,7 +426,7 @@ impl Pools {
     /// Deliberately marks an address in use as free, so that tests can check how the session table handles a
     /// duplicate.
     pub fn forget(&mut self, address: Ipv4Addr) {
-        self.free(address, Rest::default());
+        self.free(address, HoldDown::default());
     }
 
     /// Returns the user for whom an address is reserved or in use.
@@ -445,23 +448,23 @@ impl Pools {
         let config = &self.pools[position].config;
         // A reload may have changed which names belong to the same user.
         let is_own = self.users.matches(&self.released.get(&address)?.user, user);
-        let free = is_own && self.is_for_anybody(address);
+        let free = is_own && self.is_dynamic(address);
         (contains(config, address) && !config.skips(address) && free).then_some(address)
     }
 
     /// Returns whether the address is neither a gateway nor a fixed address.
-    fn is_for_anybody(&self, address: Ipv4Addr) -> bool {
+    fn is_dynamic(&self, address: Ipv4Addr) -> bool {
         !self.fixed.contains_key(&address) && !self.gateways.contains(&address)
     }
 
-    fn keep_apart(&mut self, now: Duration, address: Ipv4Addr, user: &str, session: Option<SessionIds>) {
+    fn add_reservation(&mut self, now: Duration, address: Ipv4Addr, user: &str, session: Option<SessionIds>) {
         let released = self.released.get(&address);
-        let rest = released.map_or_else(Rest::default, |released| released.rest);
+        let rest = released.map_or_else(HoldDown::default, |released| released.rest);
         self.hold(
             address,
             Holder {
                 user: user.into(),
-                hold: Hold::Reserved(Box::new(Reservation {
+                hold: AssignmentState::Reserved(Box::new(Reservation {
                     since: now,
                     rest,
                     session,
@@ -476,7 +479,7 @@ impl Pools {
         let released = self.released.remove(&address);
         if let Some(pool) = self.pool_of(address) {
             match &released {
-                Some(released) => pool.stock.take_back(released.rest, address),
+                Some(released) => pool.stock.remove_released(released.rest, address),
                 None => pool.stock.take(address),
             }
         }
@@ -486,7 +489,7 @@ impl Pools {
             self.last.remove(&user);
         }
         if let Some(Holder {
-            hold: Hold::Reserved(reservation),
+            hold: AssignmentState::Reserved(reservation),
             ..
         }) = self.held.insert(address, holder)
         {
@@ -495,18 +498,18 @@ impl Pools {
     }
 
     /// Removes an address's assignment, and returns the address to the free list with this hold-down.
-    fn free(&mut self, address: Ipv4Addr, rest: Rest) {
+    fn free(&mut self, address: Ipv4Addr, rest: HoldDown) {
         let Some(Holder { user, hold }) = self.held.remove(&address) else {
             return;
         };
-        if let Hold::Reserved(reservation) = hold {
+        if let AssignmentState::Reserved(reservation) = hold {
             self.reservations.remove(&(reservation.since, address));
         }
         self.last.insert(self.users.key(&user), address);
         self.released.insert(address, Released { rest, user });
-        let anybody = self.is_for_anybody(address);
+        let anybody = self.is_dynamic(address);
         if let Some(pool) = self.pool_of(address).filter(|_| anybody) {
-            pool.stock.put(rest, address);
+            pool.stock.add_released(rest, address);
         }
     }
 
@@ -516,7 +519,7 @@ impl Pools {
 
     fn expire_reservations(&mut self, now: Duration) {
         while let Some((since, address)) = self.reservations.first().copied() {
-            if now.saturating_sub(since) < RESERVATION_LIFE {
+            if now.saturating_sub(since) < RESERVATION_TIMEOUT {
                 return;
             }
             self.reservations.pop_first();
@@ -544,12 +547,12 @@ impl Pools {
         let inside = self
             .pools
             .iter()
-            .map(|pool| within(&self.held, &pool.config).count());
+            .map(|pool| entries_in_pool(&self.held, &pool.config).count());
         self.held.len().saturating_sub(inside.sum()) as u64
     }
 
     /// Counts the assigned addresses in prefixes that were removed from the pool.
-    fn leaving(&self, pool: &Pool) -> u64 {
+    fn count_in_removed_prefixes(&self, pool: &Pool) -> u64 {
         let current: BTreeSet<&Ipv4Net> = pool.config.prefixes.iter().collect();
         let removed = pool.former.iter().filter(|prefix| !current.contains(prefix));
         let held = removed.flat_map(|prefix| self.held.range(hosts(*prefix)));
@@ -570,13 +573,13 @@ impl Pools {
             prefixes: pool.config.prefixes.iter().map(Ipv4Net::to_string).collect(),
             gateway: pool.config.gateway.to_string(),
             size: self.size(&pool.config),
-            in_use: within(&self.held, &pool.config).count() as u64,
-            leaving: self.leaving(pool),
+            in_use: entries_in_pool(&self.held, &pool.config).count() as u64,
+            leaving: self.count_in_removed_prefixes(pool),
             draining: pool.config.drain,
-            resting: within(&self.released, &pool.config)
+            resting: entries_in_pool(&self.released, &pool.config)
                 .filter(|(_, released)| released.rest.free_at > now)
                 .count() as u64,
-            fixed: within(&self.fixed, &pool.config).count() as u64,
+            fixed: entries_in_pool(&self.fixed, &pool.config).count() as u64,
             exhausted: pool.exhausted,
         }
     }
@@ -596,12 +599,12 @@ impl Pool {
 impl Holder {
     /// Returns the session that conflicts with a claim. Returns `None` for a dynamic address that is only
     /// reserved; the table then resolves the conflict.
-    fn rival(&self) -> Option<Rival<'_>> {
+    fn conflicting_session(&self) -> Option<ConflictingSession<'_>> {
         let (session, is_pending) = match &self.hold {
-            Hold::Reserved(reservation) => (reservation.session?, true),
-            Hold::InUse(session) => (*session, false),
+            AssignmentState::Reserved(reservation) => (reservation.session?, true),
+            AssignmentState::InUse(session) => (*session, false),
         };
-        Some(Rival {
+        Some(ConflictingSession {
             user: &self.user,
             session,
             is_pending,
@@ -610,7 +613,7 @@ impl Holder {
 }
 
 /// Returns the map entries for a pool's addresses, without scanning the other entries.
-fn within<'a, V>(
+fn entries_in_pool<'a, V>(
     map: &'a BTreeMap<Ipv4Addr, V>,
     pool: &'a PoolConfig,
 ) -> impl Iterator<Item = (&'a Ipv4Addr, &'a V)> {

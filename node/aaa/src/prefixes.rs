@@ -16,21 +16,21 @@ use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::SessionIds;
 use ipnet::Ipv6Net;
 
-use self::free_prefixes::Stock;
-use super::address_conflict::{Claim, Displaced, Rival, SameUser};
-use super::free_list::Rest;
-use super::hold_down::Resting;
-use super::pool::{RESERVATION_LIFE, REST, Seat};
+use self::free_prefixes::FreePrefixes;
+use super::address_conflict::{ConflictingSession, DisplacedSession, FixedAddressClaim, UserNameMatcher};
+use super::free_list::HoldDown;
+use super::hold_down::HoldDownTracker;
+use super::pool::{AllocationRequest, HOLD_DOWN_TIME, RESERVATION_TIMEOUT};
 
 mod free_prefixes;
 mod overlap;
 mod restore;
 
-pub use restore::of_row;
+pub use restore::prefixes_of_row;
 
 /// The purpose of an IPv6 prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Use {
+pub enum PrefixKind {
     /// The /64 of the PPP link.
     Link,
     /// The prefix delegated to the subscriber's networks.
@@ -38,27 +38,27 @@ pub enum Use {
 }
 
 /// A session's link prefix and delegated prefix, in this order.
-pub type Pair = [Option<Ipv6Net>; 2];
+pub type SessionPrefixes = [Option<Ipv6Net>; 2];
 
 /// The node's IPv6 prefix pools and prefix assignments.
 #[derive(Debug, Default)]
 pub struct Prefixes {
-    shelves: Vec<Shelf>,
+    shelves: Vec<PrefixPool>,
     /// The static prefixes of local users.
     fixed: BTreeMap<Ipv6Net, String>,
     held: BTreeMap<Ipv6Net, Holder>,
-    of_session: SplitMap<SessionIds, Pair>,
+    of_session: SplitMap<SessionIds, SessionPrefixes>,
     /// The prefixes in `held` that are only reserved, oldest first.
     reservations: BTreeSet<(Duration, Ipv6Net)>,
     released: BTreeMap<Ipv6Net, Released>,
     /// Prefixes in hold-down, which the session table assigns only to their previous user.
-    resting: Resting<Ipv6Net>,
+    resting: HoldDownTracker<Ipv6Net>,
     /// The fixed prefixes that a session had reserved when the table rejected its row, listed once per
     /// rejection.
     refused: HashMap<SessionIds, Vec<Ipv6Net>>,
-    /// The prefix of each kind that each user released last, by [`SameUser::key`].
-    last: HashMap<(Use, Vec<u8>), Ipv6Net>,
-    users: SameUser,
+    /// The prefix of each kind that each user released last, by [`UserNameMatcher::key`].
+    last: HashMap<(PrefixKind, Vec<u8>), Ipv6Net>,
+    users: UserNameMatcher,
     /// This long after its hold-down, a prefix may be reassigned even if some node has not applied its
     /// release.
     wait: Duration,
@@ -66,13 +66,13 @@ pub struct Prefixes {
 
 /// The link prefixes or the delegated prefixes of one configured pool.
 #[derive(Debug)]
-struct Shelf {
+struct PrefixPool {
     pool: String,
-    purpose: Use,
+    purpose: PrefixKind,
     prefixes: Vec<Ipv6Net>,
     /// Length of the assigned prefixes.
     length: u8,
-    stock: Stock,
+    stock: FreePrefixes,
     /// Number of allocations that failed because the pool was exhausted.
     exhausted: u64,
 }
@@ -81,15 +81,15 @@ struct Shelf {
 struct Holder {
     user: CompactString,
     session: SessionIds,
-    purpose: Use,
+    purpose: PrefixKind,
     /// The time of the reservation, and the hold-down to resume if it is cancelled. `None` once the prefix is
     /// in use.
-    reserved: Option<Box<(Duration, Rest)>>,
+    reserved: Option<Box<(Duration, HoldDown)>>,
 }
 
 #[derive(Debug)]
 struct Released {
-    rest: Rest,
+    rest: HoldDown,
     user: CompactString,
 }
 
@@ -142,7 +142,7 @@ impl Prefixes {
     }
 
     /// Sets the user name matcher. [`Self::configure`] resets it to one without a default realm.
-    pub fn set_same_user(&mut self, users: SameUser) {
+    pub fn set_user_matcher(&mut self, users: UserNameMatcher) {
         self.users = users;
     }
 
@@ -157,7 +157,7 @@ impl Prefixes {
                 .map(move |prefix| (prefix, name.clone()))
         };
         self.fixed = users.iter().flat_map(fixed).collect();
-        self.users = SameUser::new(users);
+        self.users = UserNameMatcher::new(users);
         let old = std::mem::take(&mut self.shelves);
         let exhausted = old
             .iter()
@@ -165,18 +165,22 @@ impl Prefixes {
         let exhausted: HashMap<_, _> = exhausted.collect();
         for pool in pools {
             for (purpose, prefixes, length) in [
-                (Use::Link, &pool.ipv6.link, LINK_LENGTH),
-                (Use::Delegated, &pool.ipv6.delegated, pool.ipv6.delegated_length),
+                (PrefixKind::Link, &pool.ipv6.link, LINK_LENGTH),
+                (
+                    PrefixKind::Delegated,
+                    &pool.ipv6.delegated,
+                    pool.ipv6.delegated_length,
+                ),
             ] {
                 if prefixes.is_empty() {
                     continue;
                 }
-                self.shelves.push(Shelf {
+                self.shelves.push(PrefixPool {
                     pool: pool.name.clone(),
                     purpose,
                     prefixes: prefixes.clone(),
                     length,
-                    stock: self.stock(prefixes, length),
+                    stock: self.build_free_list(prefixes, length),
                     exhausted: exhausted.get(&(&pool.name, purpose)).copied().unwrap_or(0),
                 });
             }
@@ -184,15 +188,15 @@ impl Prefixes {
     }
 
     /// Builds a pool's free list from the current assignments.
-    fn stock(&self, prefixes: &[Ipv6Net], length: u8) -> Stock {
-        let mut stock = Stock::new(prefixes, length);
-        let fixed = within(&self.fixed, prefixes, length).map(|(prefix, _)| prefix);
-        let held = within(&self.held, prefixes, length).map(|(prefix, _)| prefix);
+    fn build_free_list(&self, prefixes: &[Ipv6Net], length: u8) -> FreePrefixes {
+        let mut stock = FreePrefixes::new(prefixes, length);
+        let fixed = entries_in_pools(&self.fixed, prefixes, length).map(|(prefix, _)| prefix);
+        let held = entries_in_pools(&self.held, prefixes, length).map(|(prefix, _)| prefix);
         fixed.chain(held).for_each(|prefix| stock.take(*prefix));
-        for (prefix, released) in within(&self.released, prefixes, length) {
+        for (prefix, released) in entries_in_pools(&self.released, prefixes, length) {
             stock.take(*prefix);
             if !self.fixed.contains_key(prefix) {
-                stock.put(released.rest, *prefix);
+                stock.add_released(released.rest, *prefix);
             }
         }
         stock
@@ -213,23 +217,24 @@ impl Prefixes {
         now: Duration,
         session: SessionIds,
         user: &str,
-        purpose: Use,
+        purpose: PrefixKind,
         pool: Option<&str>,
-        seat: Seat<'_>,
+        seat: AllocationRequest<'_>,
     ) -> Result<Option<Ipv6Net>, PrefixError> {
         self.expire_reservations(now);
-        let fits = |shelf: &Shelf| shelf.purpose == purpose && pool.is_none_or(|name| shelf.pool == name);
+        let fits =
+            |shelf: &PrefixPool| shelf.purpose == purpose && pool.is_none_or(|name| shelf.pool == name);
         let Some(at) = self.shelves.iter().position(fits) else {
             return pool.map_or(Ok(None), |name| Err(PrefixError::NoPool(name.to_owned())));
         };
-        if let Some(own) = self.own(session, user, purpose) {
+        if let Some(own) = self.current_prefix(session, user, purpose) {
             return Ok(Some(own));
         }
         let picked = self
-            .pick_last(at, purpose, user)
-            .filter(|last| self.blocks(now, *last).is_none())
+            .previous_prefix(at, purpose, user)
+            .filter(|last| self.blocking_network(now, *last).is_none())
             .or_else(|| {
-                let blocked = |prefix| self.blocks(now, prefix);
+                let blocked = |prefix| self.blocking_network(now, prefix);
                 self.shelves[at].stock.pick(now, self.wait, seat, blocked)
             });
         let Some(prefix) = picked else {
@@ -240,12 +245,12 @@ impl Prefixes {
                 length: shelf.length,
             });
         };
-        self.keep_apart(now, session, user, purpose, prefix);
+        self.add_reservation(now, session, user, purpose, prefix);
         Ok(Some(prefix))
     }
 
     /// Returns the prefix that the session already has for this user, unless it is a static prefix.
-    fn own(&self, session: SessionIds, user: &str, purpose: Use) -> Option<Ipv6Net> {
+    fn current_prefix(&self, session: SessionIds, user: &str, purpose: PrefixKind) -> Option<Ipv6Net> {
         let prefix = self.of_session.get(&session)?[purpose as usize]?;
         let own = self.users.matches(&self.held.get(&prefix)?.user, user);
         (own && !self.fixed.contains_key(&prefix)).then_some(prefix)
@@ -257,26 +262,26 @@ impl Prefixes {
     pub fn reserve_fixed(
         &mut self,
         now: Duration,
-        purpose: Use,
+        purpose: PrefixKind,
         prefix: Ipv6Net,
-        claim: Claim<'_>,
-        displaced: Option<Displaced>,
-    ) -> Result<Option<Displaced>, PrefixError> {
+        claim: FixedAddressClaim<'_>,
+        displaced: Option<DisplacedSession>,
+    ) -> Result<Option<DisplacedSession>, PrefixError> {
         self.expire_reservations(now);
         if is_planted(Bug::PrefixConflictUnchecked) {
             return Ok(displaced);
         }
-        if let Some(obstacle) = self.obstacle(now, prefix, claim, displaced) {
+        if let Some(obstacle) = self.find_conflict(now, prefix, claim, displaced) {
             return Err(obstacle);
         }
         let holder = self.held.get(&prefix);
-        let displaced = displaced.or_else(|| claim.displace(holder?.rival()));
+        let displaced = displaced.or_else(|| claim.displace(holder?.conflicting_session()));
         // A prefix in use stays in use: if the new login fails, the old session still has it.
         if holder.is_none_or(|holder| holder.reserved.is_some()) {
             if let Some(displaced) = displaced.filter(|displaced| displaced.is_pending) {
                 self.abandon(displaced.session);
             }
-            self.keep_apart(now, claim.session, claim.user, purpose, prefix);
+            self.add_reservation(now, claim.session, claim.user, purpose, prefix);
         }
         Ok(displaced)
     }
@@ -294,8 +299,8 @@ impl Prefixes {
         index: u64,
         session: SessionIds,
         user: &str,
-        had: Pair,
-        has: Pair,
+        had: SessionPrefixes,
+        has: SessionPrefixes,
     ) {
         let gone = had
             .into_iter()
@@ -308,8 +313,8 @@ impl Prefixes {
         for prefix in gone.collect::<Vec<_>>() {
             let ours = |holder: &&Holder| holder.session == session && holder.reserved.is_none();
             if let Some(holder) = self.held.get(&prefix).filter(ours) {
-                let free_at = (now + REST).max(self.resting.not_before);
-                let rest = Rest { free_at, index };
+                let free_at = (now + HOLD_DOWN_TIME).max(self.resting.not_before);
+                let rest = HoldDown { free_at, index };
                 // The table tracks only the larger of a session's nested prefixes.
                 if !within_another(&prefix) {
                     self.resting.begin(now, prefix, &holder.user, rest);
@@ -317,7 +322,7 @@ impl Prefixes {
                 self.free(prefix, rest);
             }
         }
-        for (purpose, prefix) in [Use::Link, Use::Delegated].into_iter().zip(has) {
+        for (purpose, prefix) in [PrefixKind::Link, PrefixKind::Delegated].into_iter().zip(has) {
             if let Some(prefix) = prefix {
                 self.resting.end(prefix);
                 let holder = Holder {
@@ -343,17 +348,17 @@ impl Prefixes {
     /// hold-down for them.
     pub fn refused(&mut self, now: Duration, index: u64, session: SessionIds) {
         for (prefix, _) in self.reserved_for(session) {
-            if self.shelf_of(prefix).is_none() {
+            if self.pool_of(prefix).is_none() {
                 self.refused.entry(session).or_default().push(prefix);
             }
             let user = self.held.get(&prefix).map(|holder| holder.user.clone());
-            let free_at = now + REST;
-            self.free(prefix, Rest { free_at, index });
+            let free_at = now + HOLD_DOWN_TIME;
+            self.free(prefix, HoldDown { free_at, index });
             self.forget_last(&user.unwrap_or_default(), prefix);
         }
     }
 
-    fn reserved_for(&self, session: SessionIds) -> Vec<(Ipv6Net, Rest)> {
+    fn reserved_for(&self, session: SessionIds) -> Vec<(Ipv6Net, HoldDown)> {
         let pair = self.of_session.get(&session).copied().unwrap_or_default();
         let reserved = |prefix: Ipv6Net| Some((prefix, self.held.get(&prefix)?.reservation()?.1));
         pair.into_iter().flatten().filter_map(reserved).collect()
@@ -361,16 +366,16 @@ impl Prefixes {
 
     /// Returns the usage of each prefix pool, for `holdfast status`.
     pub fn status(&self, now: Duration) -> Vec<PrefixPoolStatus> {
-        let status = |shelf: &Shelf| {
+        let status = |shelf: &PrefixPool| {
             let resting = |(_, released): &(&Ipv6Net, &Released)| released.rest.free_at > now;
             PrefixPoolStatus {
                 pool: shelf.pool.clone(),
-                delegated: shelf.purpose == Use::Delegated,
+                delegated: shelf.purpose == PrefixKind::Delegated,
                 prefixes: shelf.prefixes.iter().map(Ipv6Net::to_string).collect(),
                 length: shelf.length,
                 size: shelf.size(),
-                in_use: within(&self.held, &shelf.prefixes, shelf.length).count() as u64,
-                resting: within(&self.released, &shelf.prefixes, shelf.length)
+                in_use: entries_in_pools(&self.held, &shelf.prefixes, shelf.length).count() as u64,
+                resting: entries_in_pools(&self.released, &shelf.prefixes, shelf.length)
                     .filter(resting)
                     .count() as u64,
                 exhausted: shelf.exhausted,
@@ -379,19 +384,26 @@ impl Prefixes {
         self.shelves.iter().map(status).collect()
     }
 
-    fn pick_last(&self, at: usize, purpose: Use, user: &str) -> Option<Ipv6Net> {
+    fn previous_prefix(&self, at: usize, purpose: PrefixKind, user: &str) -> Option<Ipv6Net> {
         let prefix = *self.last.get(&(purpose, self.users.key(user)))?;
         // A reload may have changed which names belong to the same user.
         let is_own = self.users.matches(&self.released.get(&prefix)?.user, user);
         let free = is_own && !self.fixed.contains_key(&prefix);
-        (free && self.shelves[at].gives_out(prefix)).then_some(prefix)
+        (free && self.shelves[at].can_assign(prefix)).then_some(prefix)
     }
 
-    fn keep_apart(&mut self, now: Duration, session: SessionIds, user: &str, purpose: Use, prefix: Ipv6Net) {
+    fn add_reservation(
+        &mut self,
+        now: Duration,
+        session: SessionIds,
+        user: &str,
+        purpose: PrefixKind,
+        prefix: Ipv6Net,
+    ) {
         let rest = self
             .released
             .get(&prefix)
-            .map_or_else(Rest::default, |released| released.rest);
+            .map_or_else(HoldDown::default, |released| released.rest);
         let earlier = self
             .of_session
             .get(&session)
@@ -414,9 +426,9 @@ impl Prefixes {
     /// Assigns a prefix to `holder`, replacing any previous holder.
     fn hold(&mut self, prefix: Ipv6Net, holder: Holder) {
         let released = self.released.remove(&prefix);
-        if let Some(shelf) = self.shelf_of(prefix) {
+        if let Some(shelf) = self.pool_of(prefix) {
             match &released {
-                Some(released) => shelf.stock.take_back(released.rest, prefix),
+                Some(released) => shelf.stock.remove_released(released.rest, prefix),
                 None => shelf.stock.take(prefix),
             }
         }
@@ -432,30 +444,30 @@ impl Prefixes {
             self.reservations.remove(&(since, prefix));
         }
         if (before.session, before.purpose) != (session, purpose) {
-            self.forget(&before, prefix);
+            self.remove_from_session(&before, prefix);
         }
     }
 
     /// Removes a prefix's assignment. A dynamic prefix returns to its pool with this hold-down.
-    fn free(&mut self, prefix: Ipv6Net, rest: Rest) {
+    fn free(&mut self, prefix: Ipv6Net, rest: HoldDown) {
         let Some(holder) = self.held.remove(&prefix) else {
             return;
         };
         if let Some((since, _)) = holder.reservation() {
             self.reservations.remove(&(since, prefix));
         }
-        self.forget(&holder, prefix);
+        self.remove_from_session(&holder, prefix);
         let Holder { user, purpose, .. } = holder;
         let fixed = self.fixed.contains_key(&prefix);
-        if let Some(shelf) = self.shelf_of(prefix).filter(|_| !fixed) {
-            shelf.stock.put(rest, prefix);
+        if let Some(shelf) = self.pool_of(prefix).filter(|_| !fixed) {
+            shelf.stock.add_released(rest, prefix);
             self.last.insert((purpose, self.users.key(&user)), prefix);
             self.released.insert(prefix, Released { rest, user });
         }
     }
 
     /// Removes the prefix from the entry of the holder's session.
-    fn forget(&mut self, holder: &Holder, prefix: Ipv6Net) {
+    fn remove_from_session(&mut self, holder: &Holder, prefix: Ipv6Net) {
         let Some(pair) = self.of_session.get_mut(&holder.session) else {
             return;
         };
@@ -463,14 +475,14 @@ impl Prefixes {
         if *has == Some(prefix) {
             *has = None;
         }
-        if *pair == Pair::default() {
+        if *pair == SessionPrefixes::default() {
             self.of_session.remove(&holder.session);
         }
     }
 
     /// Stops preferring this prefix at the user's next login.
     fn forget_last(&mut self, user: &str, prefix: Ipv6Net) {
-        for purpose in [Use::Link, Use::Delegated] {
+        for purpose in [PrefixKind::Link, PrefixKind::Delegated] {
             let key = (purpose, self.users.key(user));
             if self.last.get(&key) == Some(&prefix) {
                 self.last.remove(&key);
@@ -478,13 +490,13 @@ impl Prefixes {
         }
     }
 
-    fn shelf_of(&mut self, prefix: Ipv6Net) -> Option<&mut Shelf> {
-        self.shelves.iter_mut().find(|shelf| shelf.gives_out(prefix))
+    fn pool_of(&mut self, prefix: Ipv6Net) -> Option<&mut PrefixPool> {
+        self.shelves.iter_mut().find(|shelf| shelf.can_assign(prefix))
     }
 
     fn expire_reservations(&mut self, now: Duration) {
         while let Some((since, prefix)) = self.reservations.first().copied() {
-            if now.saturating_sub(since) < RESERVATION_LIFE {
+            if now.saturating_sub(since) < RESERVATION_TIMEOUT {
                 return;
             }
             self.reservations.pop_first();
@@ -498,7 +510,7 @@ impl Prefixes {
 
 /// Returns the map entries for prefixes of `length` within `pools`, without scanning the entries of other
 /// pools.
-fn within<'a, V>(
+fn entries_in_pools<'a, V>(
     map: &'a BTreeMap<Ipv6Net, V>,
     pools: &'a [Ipv6Net],
     length: u8,
@@ -510,12 +522,12 @@ fn within<'a, V>(
 }
 
 impl Holder {
-    fn reservation(&self) -> Option<(Duration, Rest)> {
+    fn reservation(&self) -> Option<(Duration, HoldDown)> {
         self.reserved.as_deref().copied()
     }
 
-    fn rival(&self) -> Rival<'_> {
-        Rival {
+    fn conflicting_session(&self) -> ConflictingSession<'_> {
+        ConflictingSession {
             user: &self.user,
             session: self.session,
             is_pending: self.reserved.is_some(),
@@ -523,8 +535,8 @@ impl Holder {
     }
 }
 
-impl Shelf {
-    fn gives_out(&self, prefix: Ipv6Net) -> bool {
+impl PrefixPool {
+    fn can_assign(&self, prefix: Ipv6Net) -> bool {
         let within = |pool: &Ipv6Net| pool.contains(&prefix);
         prefix.prefix_len() == self.length && self.prefixes.iter().any(within)
     }

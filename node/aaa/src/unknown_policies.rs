@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_most_frequent_come_first_and_no_flood_of_names_grows_the_list() {
+    fn warning_lists_frequent_names_first_and_name_count_is_bounded() {
         let mut names = UnknownNames::default();
         assert_eq!(names.warning(), None);
         for number in 0..1_000 {
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_reload_brings_is_forgotten() {
+    fn name_is_removed_when_a_reload_defines_it() {
         let mut names = UnknownNames::default();
         names.note("gold");
         names.forget_known(&Policies::default());

@@ -14,52 +14,52 @@ use super::load::read::Reader;
 use super::sections::{cluster, coa, filter, forward, ipsec, ipv6_prefixes, policy, radius, site};
 use super::values::{addresses, pem};
 use super::{ClusterConfig, Config, PoolConfig, TunMode};
-use crate::values::networks::{NetIndex, Own};
+use crate::values::networks::{InfrastructureAddresses, NetIndex};
 
 mod shadowed_lacs;
 
 /// The maximum length of a Unix socket path in bytes: `sun_path` without its terminating NUL.
-const SOCKET_PATH: usize = 107;
+const SOCKET_PATH_MAX: usize = 107;
 /// Shortest prefix of a pool: 4 million addresses, the whole of RFC 6598.
 const SHORTEST_PREFIX: u8 = 10;
 
 /// Runs all checks, and records each error in `reader`.
 pub fn check(config: &Config, reader: &Reader) {
     listen(config, reader);
-    if config.api.socket.as_os_str().as_bytes().len() > SOCKET_PATH {
+    if config.api.socket.as_os_str().as_bytes().len() > SOCKET_PATH_MAX {
         reader.mistake(
             "api.socket",
-            format!("is longer than {SOCKET_PATH} bytes, the limit for a Unix socket path"),
+            format!("is longer than {SOCKET_PATH_MAX} bytes, the limit for a Unix socket path"),
         );
     }
     if config.l2tp.retransmit_cap < config.l2tp.first_retransmit {
         reader.mistake("l2tp.retransmit_cap", "must not be shorter than first_retransmit");
     }
-    unique("pool", config.pools.iter().map(|pool| pool.name.as_str()), reader);
-    unique("lac", config.lacs.iter().map(|lac| lac.name.as_str()), reader);
-    unique(
+    check_unique_names("pool", config.pools.iter().map(|pool| pool.name.as_str()), reader);
+    check_unique_names("lac", config.lacs.iter().map(|lac| lac.name.as_str()), reader);
+    check_unique_names(
         "policy",
         config.policies.iter().map(|policy| policy.name.as_str()),
         reader,
     );
-    unique(
+    check_unique_names(
         "filter",
         config.filters.iter().map(|filter| filter.name.as_str()),
         reader,
     );
-    unique("user", config.users.iter().map(|user| user.name.as_str()), reader);
-    unique(
+    check_unique_names("user", config.users.iter().map(|user| user.name.as_str()), reader);
+    check_unique_names(
         "realm",
         config.realms.iter().map(|realm| realm.name.as_str()),
         reader,
     );
-    unique(
+    check_unique_names(
         "forward",
         config.forwards.iter().map(|forward| forward.name.as_str()),
         reader,
     );
-    unique("site", config.sites.iter().map(|site| site.name.as_str()), reader);
-    unique(
+    check_unique_names("site", config.sites.iter().map(|site| site.name.as_str()), reader);
+    check_unique_names(
         "pseudowire",
         config.pseudowires.iter().map(|wire| wire.name.as_str()),
         reader,
@@ -67,11 +67,11 @@ pub fn check(config: &Config, reader: &Reader) {
     super::sections::pseudowire::check(config, reader);
     cluster::check(config, reader);
     forward::check(config, reader);
-    site::check(config, &Own::of(config), reader);
+    site::check(config, &InfrastructureAddresses::of(config), reader);
     radius::check(config, reader);
     coa::check(config, reader);
     if let Some(http) = &config.http {
-        once_each("http.listen", &http.listen, reader);
+        check_unique_addresses("http.listen", &http.listen, reader);
     }
     super::sections::web::check(config, reader);
     pools(config, reader);
@@ -84,7 +84,7 @@ pub fn check(config: &Config, reader: &Reader) {
     ipsec::check(config, reader);
     super::sections::mppe::check(config, reader);
     policy::check(config, reader);
-    unique(
+    check_unique_names(
         "aggregate",
         config.aggregates.iter().map(|aggregate| aggregate.name.as_str()),
         reader,
@@ -96,7 +96,7 @@ pub fn check(config: &Config, reader: &Reader) {
 
 /// An error in one of the cluster's certificate or key files.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Finding {
+pub struct CertificateFileError {
     /// The `[cluster]` key that names the file: `ca`, `certificate` or `key`.
     pub key: &'static str,
     /// The problem and its remedy. It never contains private key material.
@@ -105,10 +105,10 @@ pub struct Finding {
 
 /// Validates the certificate and key files of `[cluster]` for a node. The caller supplies it, because the
 /// certificate code is in a higher-level crate.
-pub type JudgeFiles = fn(&ClusterConfig, NodeId) -> Vec<Finding>;
+pub type CertificateCheck = fn(&ClusterConfig, NodeId) -> Vec<CertificateFileError>;
 
 /// Reports errors in the certificate and key files that the configuration names.
-pub fn files(config: &Config, reader: &Reader, judge: JudgeFiles) {
+pub fn check_certificate_files(config: &Config, reader: &Reader, judge: CertificateCheck) {
     let servers = [
         ("http", config.http.as_ref().and_then(|http| http.tls.as_ref())),
         ("web", config.web.as_ref().and_then(|web| web.tls.as_ref())),
@@ -140,11 +140,11 @@ fn listen(config: &Config, reader: &Reader) {
             "needs at least one address, such as \"0.0.0.0:1701\"",
         );
     }
-    once_each("node.listen", listen, reader);
+    check_unique_addresses("node.listen", listen, reader);
 }
 
 /// Reports duplicate addresses in the list `key`.
-pub(super) fn once_each(key: &str, listen: &[SocketAddr], reader: &Reader) {
+pub(super) fn check_unique_addresses(key: &str, listen: &[SocketAddr], reader: &Reader) {
     let mut seen = HashSet::new();
     for (index, address) in listen.iter().enumerate() {
         if !seen.insert(address) {
@@ -211,7 +211,7 @@ fn anycast(config: &Config, reader: &Reader) {
 
 /// Reports duplicate names in the sections `[[list]]`. Empty names are skipped, because they have already
 /// been reported.
-pub(super) fn unique<'c>(list: &str, names: impl Iterator<Item = &'c str>, reader: &Reader) {
+pub(super) fn check_unique_names<'c>(list: &str, names: impl Iterator<Item = &'c str>, reader: &Reader) {
     let mut seen = BTreeMap::new();
     for (index, name) in names.enumerate().filter(|(_, name)| !name.is_empty()) {
         if let Some(first) = seen.insert(name, index) {
@@ -287,7 +287,7 @@ fn gateway(index: usize, pool: &PoolConfig, reader: &Reader) {
 
 fn users(config: &Config, reader: &Reader) {
     let mut fixed: BTreeMap<Ipv4Addr, &str> = BTreeMap::new();
-    let own = Own::of(config);
+    let own = InfrastructureAddresses::of(config);
     let pool_names: HashSet<&String> = config.pools.iter().map(|pool| &pool.name).collect();
     let of_pools = config.pools.iter();
     let prefixes: NetIndex<&String> = of_pools
@@ -356,14 +356,14 @@ pub fn is_host(prefix: Ipv4Net, address: Ipv4Addr) -> bool {
 
 /// Whether an address ends in .0 or .255. Old routers, firewalls and servers treat it as a network or
 /// broadcast address, so it is assigned last.
-pub fn odd_end(address: Ipv4Addr) -> bool {
+pub fn ends_in_0_or_255(address: Ipv4Addr) -> bool {
     matches!(address.octets()[3], 0 | 255)
 }
 
 impl PoolConfig {
     /// Whether `skip_0_and_255` excludes this address from the pool.
     pub fn skips(&self, address: Ipv4Addr) -> bool {
-        self.skip_0_and_255 && odd_end(address)
+        self.skip_0_and_255 && ends_in_0_or_255(address)
     }
 
     /// Returns the number of usable host addresses, including the gateway if it is inside a prefix.
@@ -381,8 +381,8 @@ impl PoolConfig {
             hosts -= match prefix.prefix_len() {
                 ..24 => 2 * (all / 256) - 2,
                 24..31 => 0,
-                31 => ends.iter().filter(|end| odd_end(**end)).count() as u64,
-                _ => u64::from(odd_end(ends[0])),
+                31 => ends.iter().filter(|end| ends_in_0_or_255(**end)).count() as u64,
+                _ => u64::from(ends_in_0_or_255(ends[0])),
             };
         }
         hosts

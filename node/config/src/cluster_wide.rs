@@ -200,7 +200,7 @@ mod tests {
     use crate::sections::SECTIONS;
 
     #[test]
-    fn every_exception_names_a_key() {
+    fn every_per_node_key_exists() {
         for (header, keys) in PER_NODE {
             let section = SECTIONS
                 .iter()

@@ -6,15 +6,15 @@ use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-use super::{Config, LoadError, Location, Mistake, Secret};
+use super::{Config, LoadError, Location, Secret, ValidationError};
 
 const TEXT: &str = include_str!("dev.toml");
 /// This variable is rejected, because it could expose the demo/demo login to the network.
-const LISTEN: &str = "HOLDFAST_NODE__LISTEN";
+const LISTEN_VARIABLE: &str = "HOLDFAST_NODE__LISTEN";
 /// The name of the only user. It is also the password if the node listens on loopback.
 pub const DEMO: &str = "demo";
 /// The default data directory, relative to the home directory.
-const FOLDER: &str = ".local/share/holdfast-dev";
+const DATA_SUBDIR: &str = ".local/share/holdfast-dev";
 
 /// The command-line options of `holdfast run --dev`.
 #[derive(Clone, Debug, Default)]
@@ -30,17 +30,17 @@ pub struct DevOptions {
 
 /// The development configuration, with instructions for connecting.
 #[derive(Clone, Debug)]
-pub struct Dev {
+pub struct DevSetup {
     /// The configuration to run.
     pub config: Config,
     /// The instructions to print.
-    pub dial_in: DialIn,
+    pub dial_in: DialInInstructions,
 }
 
 /// Instructions for connecting a client. `Display` shows the password, so print it to the terminal and never
 /// to a log.
 #[derive(Clone, Debug)]
-pub struct DialIn {
+pub struct DialInInstructions {
     listen: SocketAddr,
     password: Secret,
     data_dir: PathBuf,
@@ -49,7 +49,7 @@ pub struct DialIn {
 
 /// Returns the data directory that is used without `--data`.
 pub fn data_dir(home: &Path) -> PathBuf {
-    home.join(FOLDER)
+    home.join(DATA_SUBDIR)
 }
 
 /// Returns the path of the control socket in a data directory.
@@ -65,12 +65,12 @@ impl Config {
         home: &Path,
         options: DevOptions,
         environment: impl IntoIterator<Item = (String, String)>,
-    ) -> Result<Dev, LoadError> {
+    ) -> Result<DevSetup, LoadError> {
         let environment: BTreeMap<String, String> = environment.into_iter().collect();
-        if environment.contains_key(LISTEN) {
+        if environment.contains_key(LISTEN_VARIABLE) {
             let text = "has no effect with --dev; use --listen or --port".to_owned();
-            let place = Location::Environment(LISTEN.to_owned());
-            return Err(LoadError::Mistakes(vec![Mistake {
+            let place = Location::Environment(LISTEN_VARIABLE.to_owned());
+            return Err(LoadError::Mistakes(vec![ValidationError {
                 place,
                 key: "node.listen".to_owned(),
                 text,
@@ -98,9 +98,9 @@ impl Config {
             user.password = password.clone();
         }
         let (data_dir, socket) = (config.node.data_dir.clone(), config.api.socket.clone());
-        Ok(Dev {
+        Ok(DevSetup {
             config,
-            dial_in: DialIn {
+            dial_in: DialInInstructions {
                 listen,
                 password,
                 data_dir,
@@ -110,7 +110,7 @@ impl Config {
     }
 }
 
-impl fmt::Display for DialIn {
+impl fmt::Display for DialInInstructions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let address = self.listen.ip();
         let target = match address.is_unspecified() {
@@ -158,7 +158,7 @@ impl fmt::Display for DialIn {
 mod tests {
     use super::*;
 
-    fn dev(options: DevOptions, environment: &[(&str, &str)]) -> Result<Dev, LoadError> {
+    fn dev(options: DevOptions, environment: &[(&str, &str)]) -> Result<DevSetup, LoadError> {
         let environment = environment
             .iter()
             .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn on_loopback_with_demo_and_demo() {
+    fn defaults_to_loopback_and_the_demo_login() {
         let dev = dev(DevOptions::default(), &[]).expect("no mistake");
         assert_eq!(dev.config.node.listen, ["127.0.0.1:1701".parse().unwrap()]);
         assert_eq!(
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn elsewhere_with_another_password() {
+    fn custom_listen_address_uses_the_given_password() {
         let listen = "192.0.2.7:1701".parse().unwrap();
         let options = DevOptions {
             listen: Some((listen, Secret::new("xyzzy"))),
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn the_environment_overrides_but_does_not_open_the_door() {
+    fn environment_overrides_keys_except_the_listen_address() {
         let environment = [("HOLDFAST_NODE__SHARDS", "4"), ("HOLDFAST_NODE__DATA_DIR", "/d")];
         let dev1 = dev(DevOptions::default(), &environment).expect("no mistake");
         assert_eq!(
@@ -223,7 +223,8 @@ mod tests {
             Path::new("/e"),
             "the command line goes first"
         );
-        let error = dev(DevOptions::default(), &[(LISTEN, "0.0.0.0:1701")]).expect_err("a door to the world");
+        let error = dev(DevOptions::default(), &[(LISTEN_VARIABLE, "0.0.0.0:1701")])
+            .expect_err("a door to the world");
         assert!(error.to_string().contains("use --listen"), "{error}");
     }
 }

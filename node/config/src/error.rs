@@ -15,12 +15,12 @@ pub enum LoadError {
         source: io::Error,
     },
     /// All errors in the configuration, sorted by line. Never empty.
-    Mistakes(Vec<Mistake>),
+    Mistakes(Vec<ValidationError>),
 }
 
 /// One error in the configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Mistake {
+pub struct ValidationError {
     /// The line or environment variable that has the error.
     pub place: Location,
     /// The key's path, such as `ppp.mru` or `user[2].password`, with list indexes from 0. Empty if the file
@@ -57,7 +57,7 @@ impl fmt::Display for Location {
     }
 }
 
-impl fmt::Display for Mistake {
+impl fmt::Display for ValidationError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.key.as_str() {
             "" => write!(f, "{}: {}", self.place, self.text),

@@ -4,7 +4,7 @@
 
 use serde_json::{Map, Value, json};
 
-use crate::keys::{KeyInfo, Kind, Missing};
+use crate::keys::{KeyInfo, Kind, WhenMissing};
 use crate::sections::{SECTIONS, SectionInfo};
 
 const TABLE_HEADER: &str = "| Key | Default | Values | Reload | Description |";
@@ -51,9 +51,9 @@ pub fn with_key_tables(page: &str) -> Result<String, String> {
 
 fn row(key: &KeyInfo) -> String {
     let default = match &key.missing {
-        Missing::Error => "required".to_owned(),
-        Missing::Value(value) => format!("`{}`", key.to_toml(value)),
-        Missing::Described(meaning) => (*meaning).to_owned(),
+        WhenMissing::Error => "required".to_owned(),
+        WhenMissing::Value(value) => format!("`{}`", key.to_toml(value)),
+        WhenMissing::Described(meaning) => (*meaning).to_owned(),
     };
     let named = key.named_values().join("`, `");
     let values = match key.range() {
@@ -70,7 +70,8 @@ fn row(key: &KeyInfo) -> String {
     format!("| `{name}` | {default} | {values} | {reload} | {description} |\n")
 }
 
-/// The JSON schema of `config` in the chart's values. It checks only the form of a value; `holdfast check` does the rest.
+/// The JSON schema of `config` in the chart's values. It checks only the form of a value; `holdfast check`
+/// does the rest.
 pub fn chart_schema() -> Value {
     let sections = SECTIONS
         .iter()
@@ -99,7 +100,7 @@ fn section_schema(section: &SectionInfo) -> Option<Value> {
     let has_file = |name: &str| keys.iter().any(|key| key.name == format!("{name}_file"));
     let required = keys
         .iter()
-        .filter(|key| key.missing == Missing::Error && !has_file(key.name));
+        .filter(|key| key.missing == WhenMissing::Error && !has_file(key.name));
     table["required"] = required.map(|key| key.name).collect();
     Some(json!({ "type": "array", "items": table }))
 }

@@ -32,7 +32,7 @@ mod key;
 use std::any::Any;
 use std::fmt;
 
-pub use info::{KeyInfo, Kind, Missing};
+pub use info::{KeyInfo, Kind, WhenMissing};
 pub use key::*;
 
 use crate::load::read::Section;

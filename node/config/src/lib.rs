@@ -29,9 +29,9 @@ pub mod values;
 mod warnings;
 
 pub use crate::radius_attributes::AttributeName;
-pub use check::{Finding, JudgeFiles, is_host, odd_end};
-pub use dev::{Dev, DevOptions, DialIn};
-pub use error::{LoadError, Location, Mistake};
+pub use check::{CertificateCheck, CertificateFileError, ends_in_0_or_255, is_host};
+pub use dev::{DevOptions, DevSetup, DialInInstructions};
+pub use error::{LoadError, Location, ValidationError};
 pub use load::environment;
 pub use model::Config;
 pub use reload_diff::Reload;
@@ -42,18 +42,20 @@ pub use sections::attribute_settings::{AttributeSettings, RateAttribute};
 pub use sections::cluster::{ClusterConfig, MemberConfig, PORT as STANDARD_PEER_PORT, is_cluster_id};
 pub use sections::coa::CoaConfig;
 pub use sections::filter::FilterConfig;
-pub use sections::forward::{BY_RADIUS, ForwardConfig};
+pub use sections::forward::{ForwardConfig, RADIUS_TUNNEL_NAME};
 pub use sections::history::HistoryConfig;
 pub use sections::http::HttpConfig;
 pub use sections::ipsec::{IpsecConfig, LacIpsec, PeerIpsec};
-pub use sections::ipv6_prefixes::{LINK_LENGTH, PrefixPoolConfig, UserPrefixes, unfit as unfit_prefix};
+pub use sections::ipv6_prefixes::{
+    LINK_LENGTH, PrefixPoolConfig, UserPrefixes, user_prefix_error as unfit_prefix,
+};
 pub use sections::l2tp::{L2tpConfig, LacConfig};
 pub use sections::login::{DefaultPools, Duplicate, LoginConfig, NetmaskRoutes};
 pub use sections::mppe::Mppe;
 pub use sections::node::{
     ApiConfig, FILE as STANDARD_FILE, LogConfig, NodeConfig, SOCKET as STANDARD_SOCKET, TunConfig, TunMode,
 };
-pub use sections::policy::{PolicyConfig, is_rate};
+pub use sections::policy::{PolicyConfig, is_valid_rate};
 pub use sections::pool::PoolConfig;
 pub use sections::ppp::{AddressConflict, AuthMethod, PppConfig};
 pub use sections::protect::ProtectConfig;

@@ -11,12 +11,12 @@ use std::path::Path;
 
 use config::{ConfigError, Environment, File, FileFormat, Map, Source, Value};
 
-use super::check::{self, JudgeFiles};
-use super::error::{LoadError, Location, Mistake};
+use super::check::{self, CertificateCheck};
+use super::error::{LoadError, Location, ValidationError};
 use super::model::Config;
 use super::sections::{self, is_list, single_names};
 use super::{upgrade, warnings};
-use line_numbers::Lines;
+use line_numbers::LineNumbers;
 use read::{Reader, Section};
 use secret_file::SecretFiles;
 
@@ -28,11 +28,15 @@ const FILE_MIB_MAX: u64 = 64;
 impl Config {
     /// Loads the file, with overrides from this process's environment. `judge` validates the cluster's
     /// certificate files.
-    pub fn load(file: &Path, judge: JudgeFiles) -> Result<Self, LoadError> {
+    pub fn load(file: &Path, judge: CertificateCheck) -> Result<Self, LoadError> {
         let secrets = secrets_beside(file);
-        Self::read(file, &text_of(file)?, environment(), secrets, |config, reader| {
-            check::files(config, reader, judge)
-        })
+        Self::read(
+            file,
+            &read_text(file)?,
+            environment(),
+            secrets,
+            |config, reader| check::check_certificate_files(config, reader, judge),
+        )
     }
 
     /// A stricter [`Config::load`] for `holdfast check`. It also rejects a configuration that cannot serve
@@ -40,39 +44,45 @@ impl Config {
     /// `judge`, no certificate is read.
     pub fn load_to_check(
         file: &Path,
-        judge: Option<JudgeFiles>,
+        judge: Option<CertificateCheck>,
         missing: fn(&Self) -> Vec<(String, String)>,
     ) -> Result<Self, LoadError> {
         let secrets = secrets_beside(file);
-        Self::read(file, &text_of(file)?, environment(), secrets, |config, reader| {
-            judge
-                .into_iter()
-                .for_each(|judge| check::files(config, reader, judge));
-            if !reader.has_mistakes() {
-                warnings::check(config, reader);
-                for (key, text) in missing(config) {
-                    reader.mistake(&key, text);
+        Self::read(
+            file,
+            &read_text(file)?,
+            environment(),
+            secrets,
+            |config, reader| {
+                judge
+                    .into_iter()
+                    .for_each(|judge| check::check_certificate_files(config, reader, judge));
+                if !reader.has_mistakes() {
+                    warnings::check(config, reader);
+                    for (key, text) in missing(config) {
+                        reader.mistake(&key, text);
+                    }
                 }
-            }
-        })
+            },
+        )
     }
 
     /// Reads the file and the environment of this process, but none of the files that the configuration names.
     pub fn load_alone(file: &Path) -> Result<Self, LoadError> {
-        Self::parse(file, &text_of(file)?, environment())
+        Self::parse(file, &read_text(file)?, environment())
     }
 
     /// Returns the keys in the file and in this process's environment that the previous release would reject.
-    pub fn rollback_obstacles(file: &Path) -> Result<Vec<Mistake>, LoadError> {
-        let (text, (variables, _)) = (text_of(file)?, overrides(environment()));
+    pub fn rollback_obstacles(file: &Path) -> Result<Vec<ValidationError>, LoadError> {
+        let (text, (variables, _)) = (read_text(file)?, overrides(environment()));
         let reader = Reader::new(file.to_owned(), by_key(&variables), SecretFiles::Unread);
         let values =
-            merge(&text, variables, &reader).map_err(|error| of_file(file, None, error.to_string()))?;
+            merge(&text, variables, &reader).map_err(|error| file_error(file, None, error.to_string()))?;
         upgrade::note_new_keys(&values, &reader);
         if !reader.has_mistakes() {
             return Ok(Vec::new());
         }
-        let lines = Lines::of(&text).map_err(|error| of_file(file, error.line, error.text))?;
+        let lines = LineNumbers::of(&text).map_err(|error| file_error(file, error.line, error.text))?;
         Ok(reader.into_mistakes(&lines))
     }
 
@@ -106,7 +116,7 @@ impl Config {
         files: impl Fn(&Self, &Reader),
     ) -> Result<Self, LoadError> {
         // Line numbers need a second parse, so they are computed only if there are errors.
-        let lines = || Lines::of(text).map_err(|error| of_file(file, error.line, error.text));
+        let lines = || LineNumbers::of(text).map_err(|error| file_error(file, error.line, error.text));
         let (variables, mistakes) = overrides(environment);
         let reader = Reader::new(file.to_owned(), by_key(&variables), secrets);
         let values = match merge(text, variables, &reader) {
@@ -114,7 +124,7 @@ impl Config {
             Err(error) => {
                 return Err(lines()
                     .err()
-                    .unwrap_or_else(|| of_file(file, None, error.to_string())));
+                    .unwrap_or_else(|| file_error(file, None, error.to_string())));
             }
         };
         let config = sections::read(Section::root(&reader, values));
@@ -130,12 +140,12 @@ impl Config {
 }
 
 /// Builds an error that concerns the file and not a specific key.
-fn of_file(file: &Path, line: Option<usize>, text: String) -> LoadError {
+fn file_error(file: &Path, line: Option<usize>, text: String) -> LoadError {
     let place = Location::File {
         path: file.to_owned(),
         line,
     };
-    LoadError::Mistakes(vec![Mistake {
+    LoadError::Mistakes(vec![ValidationError {
         place,
         key: String::new(),
         text,
@@ -146,21 +156,21 @@ fn secrets_beside(file: &Path) -> SecretFiles {
     SecretFiles::Below(file.parent().unwrap_or(Path::new("")).to_owned())
 }
 
-fn text_of(file: &Path) -> Result<String, LoadError> {
+fn read_text(file: &Path) -> Result<String, LoadError> {
     let octets = file_encoding::read_at_most(file, FILE_MIB_MAX << 20).map_err(|source| match source.kind() {
         io::ErrorKind::FileTooLarge => {
             let text = format!(
                 "is larger than {FILE_MIB_MAX} MiB, the limit for a configuration file: check that this is the right file, or move the \
                  users to a RADIUS server"
             );
-            of_file(file, None, text)
+            file_error(file, None, text)
         }
         _ => LoadError::Read {
             path: file.to_owned(),
             source,
         },
     })?;
-    file_encoding::decode(octets).map_err(|error| of_file(file, error.line, error.text))
+    file_encoding::decode(octets).map_err(|error| file_error(file, error.line, error.text))
 }
 
 /// Returns this process's environment. Invalid UTF-8 is replaced, so that validation reports it.
@@ -197,7 +207,7 @@ fn merge(
     // would copy them twice.
     let (mut values, sections): (Map<_, _>, Map<_, _>) = file.into_iter().partition(|(key, _)| is_list(key));
     let merged = config::Config::builder()
-        .add_source(Named(sections))
+        .add_source(TopLevelEntries(sections))
         .add_source(environment)
         .build()?;
     values.extend(merged.cache.into_table()?);
@@ -207,9 +217,9 @@ fn merge(
 /// The file's top-level entries, restricted to plain names. The `config` crate parses a top-level key as a
 /// path, and would allocate 400 million entries for `"list[400000000]"`.
 #[derive(Clone, Debug)]
-struct Named(Map<String, Value>);
+struct TopLevelEntries(Map<String, Value>);
 
-impl Source for Named {
+impl Source for TopLevelEntries {
     fn clone_into_box(&self) -> Box<dyn Source + Send + Sync> {
         Box::new(self.clone())
     }
@@ -231,7 +241,7 @@ fn is_name(key: &str) -> bool {
 /// A `HOLDFAST_` variable without `__` names no key, and is ignored here.
 fn overrides(
     environment: impl IntoIterator<Item = (String, String)>,
-) -> (BTreeMap<String, String>, Vec<Mistake>) {
+) -> (BTreeMap<String, String>, Vec<ValidationError>) {
     let (mut variables, mut mistakes) = (BTreeMap::new(), Vec::new());
     for (variable, value) in environment {
         let Some((section, key)) = variable
@@ -257,7 +267,7 @@ fn overrides(
             variables.insert(variable, value);
             continue;
         };
-        mistakes.push(Mistake {
+        mistakes.push(ValidationError {
             key: key_of(&variable),
             place: Location::Environment(variable),
             text,

@@ -127,7 +127,8 @@ impl Config {
         self.l2tp.max_sessions.min(SESSIONS_MAX)
     }
 
-    /// The entries that `[l2tp] max_sessions` sessions can need in the session table and the fast path. A switched session needs two.
+    /// The entries that `[l2tp] max_sessions` sessions can need in the session table and the fast path. A
+    /// switched session needs two.
     pub fn session_entries(&self) -> usize {
         self.l2tp.max_sessions
             * if self.aaa.forward || !self.forwards.is_empty() {
@@ -162,7 +163,9 @@ impl Config {
 
     /// Whether an allowed LAC profile matches this source address.
     pub fn may_be_lac(&self, address: IpAddr) -> bool {
-        self.lacs.iter().any(|lac| lac.allowed && lac.is_at(address))
+        self.lacs
+            .iter()
+            .any(|lac| lac.allowed && lac.matches_address(address))
     }
 
     /// Returns the first profile, in file order, that matches a LAC's host name and source address. A LAC

@@ -1,10 +1,10 @@
 //! Divides an address pool into slices, and assigns each slice to tunnel groups.
 //!
-//! A session gets its address from the slices of its own group ([`holdfast_aaa::Pools`]), so the owner of a group announces
-//! only a few whole slices (`holdfast_io::anycast::Slices`).
+//! A session gets its address from the slices of its own group (`holdfast_aaa::Pools`), so the owner of a
+//! group announces only a few whole slices (`holdfast_io::anycast::Slices`).
 //!
-//! Each prefix of a pool is divided into as many slices as there are groups. A prefix with fewer addresses than that is
-//! divided into single addresses, and several groups then share a slice:
+//! Each prefix of a pool is divided into as many slices as there are groups. A prefix with fewer addresses
+//! than that is divided into single addresses, and several groups then share a slice:
 //!
 //! ```text
 //!   100.64.0.0/16, 256 slices of /24:   slice 7 = 100.64.7.0/24   belongs to group 7
@@ -23,15 +23,15 @@ use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 pub const SLICE_BITS: u8 = 8;
 
 /// Returns the slice of `pool` that contains `prefix`. The pool assigns prefixes of length `unit`.
-pub fn slice_of_units(pool: Ipv6Net, unit: u8, prefix: Ipv6Net) -> Ipv6Net {
-    around_v6(
+pub fn ipv6_slice_containing(pool: Ipv6Net, unit: u8, prefix: Ipv6Net) -> Ipv6Net {
+    enclosing_v6(
         prefix.network(),
         pool.prefix_len() + bits(pool.prefix_len(), unit),
     )
 }
 
 /// Returns all slices of `pool` in order. The pool assigns prefixes of length `unit`.
-pub fn slices_of_units(pool: Ipv6Net, unit: u8) -> impl Iterator<Item = Ipv6Net> {
+pub fn ipv6_slices(pool: Ipv6Net, unit: u8) -> impl Iterator<Item = Ipv6Net> {
     let length = pool.prefix_len() + bits(pool.prefix_len(), unit);
     pool.subnets(length)
         .expect("neither shorter than the prefix nor beyond 128")
@@ -41,8 +41,8 @@ pub fn slices_of_units(pool: Ipv6Net, unit: u8) -> impl Iterator<Item = Ipv6Net>
 pub fn slice(pool: IpNet, address: IpAddr) -> IpNet {
     let length = pool.prefix_len() + bits(pool.prefix_len(), pool.max_prefix_len());
     match address {
-        IpAddr::V4(address) => around_v4(address, length).into(),
-        IpAddr::V6(address) => around_v6(address, length).into(),
+        IpAddr::V4(address) => enclosing_v4(address, length).into(),
+        IpAddr::V6(address) => enclosing_v6(address, length).into(),
     }
 }
 
@@ -57,11 +57,11 @@ fn bits(length: u8, max: u8) -> u8 {
     SLICE_BITS.min(max - length)
 }
 
-fn around_v4(address: Ipv4Addr, length: u8) -> Ipv4Net {
+fn enclosing_v4(address: Ipv4Addr, length: u8) -> Ipv4Net {
     Ipv4Net::new(address, length).expect("not beyond 32").trunc()
 }
 
-fn around_v6(address: Ipv6Addr, length: u8) -> Ipv6Net {
+fn enclosing_v6(address: Ipv6Addr, length: u8) -> Ipv6Net {
     Ipv6Net::new(address, length).expect("not beyond 128").trunc()
 }
 
@@ -71,9 +71,9 @@ fn around_v6(address: Ipv6Addr, length: u8) -> Ipv6Net {
 /// 1, belongs to all groups, and each leaf, from 256 up, belongs to one group. A group's parts are those on
 /// the path from its leaf to the root.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Part(u16);
+pub struct PoolPart(u16);
 
-impl Part {
+impl PoolPart {
     /// Returns the part that contains `address`, which must lie in `prefix`.
     pub fn of(prefix: Ipv4Net, address: Ipv4Addr) -> Self {
         let bits = bits(prefix.prefix_len(), 32);
@@ -133,9 +133,9 @@ mod tests {
         Group::new(*numbers.start())..=Group::new(*numbers.end())
     }
 
-    fn part(prefix: &str, address: &str) -> Part {
+    fn part(prefix: &str, address: &str) -> PoolPart {
         let prefix = prefix.parse().expect("a prefix");
-        Part::of(prefix, address.parse().expect("an address"))
+        PoolPart::of(prefix, address.parse().expect("an address"))
     }
 
     #[test]
@@ -162,24 +162,24 @@ mod tests {
     }
 
     #[test]
-    fn the_parts_of_a_group_are_those_that_belong_to_it() {
+    fn of_group_returns_exactly_the_parts_that_include_the_group() {
         for group in Group::all() {
-            let parts: Vec<_> = Part::of_group(group).collect();
-            let belongs = |part: &Part| part.groups().contains(&group);
-            let all: Vec<_> = (1..512).rev().map(Part).filter(belongs).collect();
+            let parts: Vec<_> = PoolPart::of_group(group).collect();
+            let belongs = |part: &PoolPart| part.groups().contains(&group);
+            let all: Vec<_> = (1..512).rev().map(PoolPart).filter(belongs).collect();
             assert_eq!(parts, all);
         }
     }
 
     #[test]
-    fn the_parts_beside_one_are_all_that_as_many_groups_share() {
+    fn from_first_and_to_last_cover_one_tree_level() {
         let third = part("10.0.0.0/29", "10.0.0.3");
-        assert_eq!(third.from_first(), Part(8)..=Part(11));
-        assert_eq!(third.to_last(), Part(11)..=Part(15));
+        assert_eq!(third.from_first(), PoolPart(8)..=PoolPart(11));
+        assert_eq!(third.to_last(), PoolPart(11)..=PoolPart(15));
     }
 
     #[test]
-    fn prefixes_that_are_given_out_are_never_cut() {
+    fn ipv6_slices_never_split_an_assignable_prefix() {
         for (pool, unit, prefix, slice, shared) in [
             (
                 "2001:db8::/40",
@@ -199,17 +199,17 @@ mod tests {
         ] {
             let net = |text: &str| text.parse::<Ipv6Net>().expect("a prefix");
             let (pool, prefix) = (net(pool), net(prefix));
-            assert_eq!(slice_of_units(pool, unit, prefix), net(slice));
+            assert_eq!(ipv6_slice_containing(pool, unit, prefix), net(slice));
             assert_eq!(
-                Part::of_unit(pool, unit, prefix.network()).groups(),
+                PoolPart::of_unit(pool, unit, prefix.network()).groups(),
                 groups(shared)
             );
-            assert!(slices_of_units(pool, unit).any(|cut| cut == net(slice)));
+            assert!(ipv6_slices(pool, unit).any(|cut| cut == net(slice)));
         }
     }
 
     #[test]
-    fn a_part_and_the_slice_that_is_announced_are_cut_alike() {
+    fn parts_and_announced_slices_have_the_same_boundaries() {
         for prefix in ["100.64.0.0/10", "100.64.0.0/20", "100.64.0.0/27", "100.64.0.0/31"] {
             let net: Ipv4Net = prefix.parse().expect("a prefix");
             let parts: Vec<_> = slices(net)
@@ -217,8 +217,11 @@ mod tests {
                     for address in [cut.network(), cut.broadcast()] {
                         assert_eq!(slice(net.into(), address.into()), IpNet::V4(cut));
                     }
-                    assert_eq!(Part::of(net, cut.network()), Part::of(net, cut.broadcast()));
-                    Part::of(net, cut.network())
+                    assert_eq!(
+                        PoolPart::of(net, cut.network()),
+                        PoolPart::of(net, cut.broadcast())
+                    );
+                    PoolPart::of(net, cut.network())
                 })
                 .collect();
             assert!(parts.is_sorted_by(|a, b| a < b), "{prefix}");

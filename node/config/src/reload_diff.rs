@@ -84,23 +84,23 @@ impl Report {
     fn lists(&mut self, old: &Config, new: &Config) {
         let (old_clients, new_clients) = (&old.coa.policy.clients, &new.coa.policy.clients);
         let lists = [
-            named("pool", &old.pools, &new.pools, |pool| &pool.name),
-            named("lac", &old.lacs, &new.lacs, |lac| &lac.name),
-            named("forward", &old.forwards, &new.forwards, |forward| &forward.name),
-            named("site", &old.sites, &new.sites, |site| &site.name),
-            named("pseudowire", &old.pseudowires, &new.pseudowires, |wire| {
+            list_changes("pool", &old.pools, &new.pools, |pool| &pool.name),
+            list_changes("lac", &old.lacs, &new.lacs, |lac| &lac.name),
+            list_changes("forward", &old.forwards, &new.forwards, |forward| &forward.name),
+            list_changes("site", &old.sites, &new.sites, |site| &site.name),
+            list_changes("pseudowire", &old.pseudowires, &new.pseudowires, |wire| {
                 &wire.name
             }),
-            named("radius", &old.radius, &new.radius, |server| &server.label),
-            named("coa_client", old_clients, new_clients, |client| &client.label),
-            named("realm", &old.realms, &new.realms, |realm| &realm.name),
-            named("policy", &old.policies, &new.policies, |policy| &policy.name),
-            named("aggregate", &old.aggregates, &new.aggregates, |aggregate| {
+            list_changes("radius", &old.radius, &new.radius, |server| &server.label),
+            list_changes("coa_client", old_clients, new_clients, |client| &client.label),
+            list_changes("realm", &old.realms, &new.realms, |realm| &realm.name),
+            list_changes("policy", &old.policies, &new.policies, |policy| &policy.name),
+            list_changes("aggregate", &old.aggregates, &new.aggregates, |aggregate| {
                 &aggregate.name
             }),
-            named("filter", &old.filters, &new.filters, |filter| &filter.name),
-            named("user", &old.users, &new.users, |user| &user.name),
-            named("account", &old.accounts, &new.accounts, |account| &account.name),
+            list_changes("filter", &old.filters, &new.filters, |filter| &filter.name),
+            list_changes("user", &old.users, &new.users, |user| &user.name),
+            list_changes("account", &old.accounts, &new.accounts, |account| &account.name),
         ];
         self.applied.extend(lists.into_iter().flatten());
     }
@@ -237,7 +237,12 @@ fn member_changes(old: &[MemberConfig], new: &[MemberConfig]) -> Vec<String> {
 /// all keys of such a list.
 ///
 /// Names are looked up in a map, because a file may hold a hundred thousand users.
-fn named<'c, T: Declared>(list: &str, old: &'c [T], new: &'c [T], name: fn(&'c T) -> &'c str) -> Vec<String> {
+fn list_changes<'c, T: Declared>(
+    list: &str,
+    old: &'c [T],
+    new: &'c [T],
+    name: fn(&'c T) -> &'c str,
+) -> Vec<String> {
     let changes =
         |old: &T, new: &T| -> Vec<&str> { differences(old, new).iter().map(|change| change.key).collect() };
     let index = |items: &'c [T]| -> BTreeMap<&'c str, &'c T> {

@@ -155,9 +155,9 @@ pub(crate) fn read(mut root: Section<'_>) -> Config {
     let (has_echoes, has_history) = (!config.ppp.echo_interval.is_zero(), config.history.days > 0);
     config.quality = root
         .section("quality")
-        .read_with(|quality, s| quality::follow_other_sections(quality, s, has_echoes, has_history));
+        .read_with(|quality, s| quality::apply_dependent_defaults(quality, s, has_echoes, has_history));
     root.finish();
-    cluster::name_own_files(&mut config);
+    cluster::expand_node_id_in_paths(&mut config);
     config
 }
 

@@ -19,7 +19,7 @@ mod tests {
     };
 
     #[test]
-    fn the_starter_file_means_the_defaults() {
+    fn starter_file_parses_to_the_defaults() {
         let config = Config::parse(Path::new("starter.toml"), &starter("s1", "s2"), []).expect("no mistake");
         assert_eq!(config.node, NodeConfig::default());
         assert_eq!(config.tun, TunConfig::default());
@@ -35,7 +35,7 @@ mod tests {
     }
 
     #[test]
-    fn every_commented_key_is_right_and_shows_the_default() {
+    fn commented_out_keys_are_valid_and_show_the_defaults() {
         let uncommented: String = starter("s1", "s2")
             .lines()
             .map(|line| match line.strip_prefix("# ") {

@@ -34,22 +34,22 @@ fn parse_with(text: &str, environment: &[(&str, &str)]) -> Result<Config, Vec<St
 
 /// Appends `more` to the base configuration, and asserts exactly these errors. Each is matched by prefix.
 #[track_caller]
-fn expect(more: &str, expected: &[&str]) {
+fn assert_errors(more: &str, expected: &[&str]) {
     let found = parse(&format!("{BASE}{more}")).err().unwrap_or_default();
     let same = found.len() == expected.len() && found.iter().zip(expected).all(|(f, e)| f.starts_with(e));
     assert!(same, "found {found:#?}\nexpected {expected:#?}");
 }
 
 #[test]
-fn the_base_is_right() {
+fn base_configuration_is_valid() {
     let config = parse(BASE).expect("no mistake");
     assert_eq!(config.pools[0].gateway, std::net::Ipv4Addr::new(100, 64, 0, 1));
     assert_eq!(config.node, NodeConfig::default());
 }
 
 #[test]
-fn all_mistakes_are_named_with_line_and_key() {
-    expect(
+fn all_errors_are_reported_with_line_and_key() {
+    assert_errors(
         "nmae = \"x\"\nid = \"7\"\nlisten = [\"0.0.0.0:1701\", \"1.2.3\", \"192.0.2.1\"]\n\
          [ppp]\nmru = 90\nauth = [\"chap\", \"pap\"]\necho_interval = 30\nbogus = 1\n[[user]]\nname = \"a\"\n\
          [tun]\noffload = \"yes\"\noffloads = true\n",
@@ -70,8 +70,8 @@ fn all_mistakes_are_named_with_line_and_key() {
 }
 
 #[test]
-fn a_key_is_a_name_and_no_path() {
-    expect(
+fn quoted_top_level_key_is_not_parsed_as_a_path() {
+    assert_errors(
         "[\"node.list[00400000000].4\"]\n[\"\"]\nmru = 1\n[\"ppp.mru\"]\n",
         &[
             "h.toml:9: node.list[00400000000].4: unknown key",
@@ -82,16 +82,16 @@ fn a_key_is_a_name_and_no_path() {
 }
 
 #[test]
-fn sections() {
-    expect(
+fn misspelt_or_wrongly_bracketed_sections_are_reported() {
+    assert_errors(
         "[pp]\nmru = 1\n",
         &["h.toml:9: pp: unknown key; did you mean \"ppp\"?"],
     );
-    expect(
+    assert_errors(
         "[user]\nname = \"a\"\n",
         &["h.toml:9: user: must be written as [[user]], not as a table"],
     );
-    expect(
+    assert_errors(
         "[[ppp]]\n",
         &["h.toml:9: ppp: must be a section, [ppp], not a list"],
     );
@@ -114,7 +114,7 @@ address = \"10.0.0.2:1710\"
 ";
 
 #[test]
-fn a_cluster() {
+fn cluster_sections_are_parsed_with_their_warnings() {
     let config = parse(BASE).expect("no mistake");
     assert_eq!((config.cluster, config.members.len()), (None, 0));
     let user = "[[user]]\nname = \"u\"\npassword = \"p\"\n";
@@ -163,7 +163,7 @@ fn one_file_serves_all_pods_of_a_statefulset() {
 
 // The test is long because it is a table of invalid inputs and their error messages.
 #[test]
-fn mistakes_in_a_cluster() {
+fn invalid_cluster_settings_are_reported() {
     let with = |from: &str, to: &str| CLUSTER.replacen(from, to, 1);
     let cases = [
         (
@@ -225,10 +225,10 @@ fn mistakes_in_a_cluster() {
         ),
     ];
     for (text, expected) in cases {
-        expect(&text, &[expected]);
+        assert_errors(&text, &[expected]);
     }
     let file = format!("listen = [\"10.0.0.1:1710\"]\n{CLUSTER}");
-    expect(
+    assert_errors(
         &file,
         &["h.toml:9: node.listen[0]: 10.0.0.1:1710 is already used for cluster traffic"],
     );
@@ -241,8 +241,8 @@ fn mistakes_in_a_cluster() {
 }
 
 #[test]
-fn accounting() {
-    expect(
+fn interim_interval_is_zero_or_at_least_a_minute() {
+    assert_errors(
         "[accounting]\ninterim_interval = \"59s\"\n",
         &[
             "h.toml:10: accounting.interim_interval: 59s is too short; use at least 1m, or \"0s\" to \
@@ -261,8 +261,8 @@ fn accounting() {
 }
 
 #[test]
-fn anycast() {
-    expect(
+fn invalid_anycast_settings_are_reported() {
+    assert_errors(
         "listen = [\"10.0.0.1:1701\", \"[::]:1701\"]\n[tun]\nenabled = \"never\"\n\
          [anycast]\naddresses = [\"192.0.2.1\", \"2001:db8::1\", \"2001:db8::1\"]\nlocal_as = 65000\ntable = 254\n",
         &[
@@ -275,14 +275,14 @@ fn anycast() {
             "h.toml:15: anycast.table: 254 is out of range",
         ],
     );
-    expect(
+    assert_errors(
         "[anycast]\n",
         &["h.toml:9: anycast.addresses: needs at least one address"],
     );
 }
 
 #[test]
-fn the_fast_path_finds_its_interfaces_has_them_named_or_is_off() {
+fn fast_path_can_be_automatic_listed_or_off() {
     let parse = |line: &str| parse(&format!("{BASE}[tun]\n{line}\n")).expect("it is right");
     let named = |names: &[&str]| Some(names.iter().map(|name| (*name).to_owned()).collect());
     let cases = [
@@ -304,8 +304,8 @@ fn the_fast_path_finds_its_interfaces_has_them_named_or_is_off() {
 }
 
 #[test]
-fn a_rate_from_the_line_needs_a_fixed_one() {
-    expect(
+fn line_percent_requires_a_fixed_rate_limit() {
+    assert_errors(
         "[[policy]]\nname = 'a'\nrate_up = '1M'\nline_percent_down = 90\n[[policy]]\nname = 'b'\nline_overhead = 0\n",
         &[
             "h.toml:12: policy[0].line_percent_down: would leave a session unlimited if its LAC reports no speed; also set rate_down",
@@ -315,15 +315,15 @@ fn a_rate_from_the_line_needs_a_fixed_one() {
 }
 
 #[test]
-fn a_rate_from_the_line_cannot_be_policed() {
-    expect(
+fn line_percent_cannot_be_combined_with_policing() {
+    assert_errors(
         "[[policy]]\nname = 'a'\nrate_up = '1M'\nrate_mode = 'police'\nline_percent_up = 90\n",
         &["h.toml:12: policy[0].rate_mode: \"police\" would fill the queue of a line"],
     );
 }
 
 #[test]
-fn users() {
+fn invalid_users_are_reported() {
     let user = |name: &str, more: &str| format!("[[user]]\nname = \"{name}\"\npassword = \"x\"\n{more}\n");
     let file = [
         user("a", "address = \"100.64.0.10\""),
@@ -334,7 +334,7 @@ fn users() {
         user("e", "pool = \"q\""),
         user("f", "address = \"100.64.0.11\"\nmax_sessions = 2"),
     ];
-    expect(
+    assert_errors(
         &file.concat(),
         &[
             "h.toml:14: user[1].name: \"a\" is already used by [[user]] number 1 above",
@@ -351,8 +351,8 @@ fn users() {
 }
 
 #[test]
-fn pools() {
-    expect(
+fn invalid_pools_are_reported() {
+    assert_errors(
         "listen = [\"10.0.0.1:1701\"]\n\
          [[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.128/25\", \"10.0.0.0/24\", \"10.1.0.1/24\"]\n\
          [[pool]]\nname = \"q\"\nprefixes = [\"10.2.0.0/24\"]\ngateway = \"10.2.0.0\"\n\
@@ -373,8 +373,8 @@ fn pools() {
 }
 
 #[test]
-fn lac_profiles() {
-    expect(
+fn invalid_or_shadowed_lac_profiles_are_reported() {
+    assert_errors(
         "[[lac]]\nname = \"late\"\nhost_name = \"lac1\"\nsecret = \"\"\n[[lac]]\nname = \"none\"\n",
         &[
             "h.toml:9: lac[1]: never applies: the earlier profile \"any\" matches every LAC that this \
@@ -407,8 +407,8 @@ fn first_matching_profile_applies() {
 }
 
 #[test]
-fn paths_and_modes() {
-    expect(
+fn invalid_paths_socket_mode_and_log_level_are_reported() {
+    assert_errors(
         "data_dir = \"data\"\n[api]\nsocket = \"h.sock\"\nmode = \"0666\"\n[log]\nlevel = \"loud\"\n",
         &[
             "h.toml:9: node.data_dir: must be an absolute path",
@@ -418,14 +418,14 @@ fn paths_and_modes() {
         ],
     );
     let long = "x".repeat(108);
-    expect(
+    assert_errors(
         &format!("[api]\nsocket = \"/{long}\"\n"),
         &["h.toml:10: api.socket: is longer than 107 bytes"],
     );
 }
 
 #[test]
-fn a_file_that_is_no_toml() {
+fn toml_syntax_error_is_reported_without_the_line_content() {
     let found = parse("[node]\nname = \"hunter2\n").expect_err("an open string");
     assert_eq!(found.len(), 1);
     assert!(found[0].starts_with("h.toml:2: not valid TOML"), "{found:?}");
@@ -433,7 +433,7 @@ fn a_file_that_is_no_toml() {
 }
 
 #[test]
-fn no_mistake_shows_a_secret() {
+fn error_messages_never_contain_secrets() {
     let more =
         "[[user]]\nname = \"a\"\npasswrd = \"hunter2\"\n[[user]]\nname = \"b\"\npassword = [\"hunter2\"]\n";
     let found = parse(&format!("{BASE}{more}")).expect_err("two mistakes");
@@ -441,7 +441,7 @@ fn no_mistake_shows_a_secret() {
 }
 
 #[test]
-fn the_environment_overrides() {
+fn environment_variables_override_the_file() {
     let environment = [
         ("HOLDFAST_NODE__LISTEN", "127.0.0.1:1701, [::1]:1701"),
         ("HOLDFAST_PPP__MRU", "1400"),
@@ -462,7 +462,7 @@ fn the_environment_overrides() {
 }
 
 #[test]
-fn mistakes_of_the_environment_name_the_variable() {
+fn errors_in_the_environment_name_the_variable() {
     let environment = [
         ("HOLDFAST_PPP__MRU", "big"),
         ("HOLDFAST_PPP__MRV", "1"),
@@ -508,7 +508,7 @@ mod reload {
     }
 
     #[test]
-    fn nothing_changed() {
+    fn identical_file_reports_no_changes() {
         let reload = between(USER, USER);
         assert!(reload.applied.is_empty() && reload.needs_restart.is_empty());
     }
@@ -531,7 +531,7 @@ mod reload {
     }
 
     #[test]
-    fn secrets_and_order_of_profiles() {
+    fn changed_secrets_and_profile_order_are_reported() {
         let two = |first: &str, second: &str, secret: &str| {
             let lac = |name: &str| {
                 format!("[[lac]]\nname = \"{name}\"\nhost_name = \"{name}\"\nsecret = \"{secret}\"\n")
@@ -571,7 +571,7 @@ mod reload {
     }
 
     #[test]
-    fn a_cluster_waits_for_the_next_start() {
+    fn cluster_section_changes_need_a_restart() {
         let reload = between("", CLUSTER);
         let expected = [
             "[cluster]: added",
@@ -592,7 +592,7 @@ mod reload {
     }
 
     #[test]
-    fn other_members_are_taken_over_and_what_this_node_is_waits() {
+    fn member_changes_apply_but_own_address_needs_a_restart() {
         let addresses = |reload: &Reload| -> Vec<String> {
             let members = reload.config.members.iter();
             members.map(|m| format!("{}={}", m.id, m.address)).collect()
@@ -624,7 +624,7 @@ mod reload {
     }
 
     #[test]
-    fn what_was_bound_at_the_start_waits_for_the_next() {
+    fn node_tun_and_socket_settings_need_a_restart() {
         let reload = between(
             "",
             "id = 2\nshards = 3\nlisten = [\"127.0.0.1:1701\"]\ndata_dir = \"/d\"\n[tun]\nmtu = 1400\noffload = false\n[api]\nmode = \"0600\"\n\

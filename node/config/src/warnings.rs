@@ -23,7 +23,7 @@ const OTHER_VARIABLES: [&str; 2] = ["HOLDFAST_FAULT_INJECTION", "HOLDFAST_SUPERV
 /// Reports an error if no subscriber could ever log in. Call it only if there are no other errors, because a
 /// misspelt key appears to be missing.
 pub fn check(config: &Config, reader: &Reader) {
-    for (key, text) in config.serves_nobody() {
+    for (key, text) in config.login_blockers() {
         reader.mistake(key, text);
     }
 }
@@ -36,15 +36,15 @@ pub const PAIR_LIMITS: &str = "If one node fails, the survivor keeps the establi
 impl Config {
     /// Returns one warning for each setting that is valid but probably unintended.
     pub fn warnings(&self) -> Vec<String> {
-        let useless = self.serves_nobody().into_iter();
+        let useless = self.login_blockers().into_iter();
         let mut warnings: Vec<_> = useless.map(|(key, text)| format!("{key}: {text}")).collect();
         warnings.extend(self.even_members());
         warnings.extend(self.no_common_nas());
-        warnings.extend(self.uncounted_judges());
-        warnings.extend(self.open_to_all());
-        warnings.extend(self.hasty());
-        warnings.extend(self.unheard_orders());
-        warnings.extend(self.changed_secrets());
+        warnings.extend(self.unused_users_or_servers());
+        warnings.extend(self.unrestricted_lac_profile());
+        warnings.extend(self.short_keepalive_intervals());
+        warnings.extend(self.coa_without_listener());
+        warnings.extend(self.control_characters_in_secrets());
         warnings.extend(self.ignored_endpoints());
         warnings.extend(self.too_many_sessions());
         warnings.extend(super::sections::forward::warnings(self));
@@ -69,7 +69,10 @@ impl Config {
         } else {
             return None;
         };
-        let unless = match (self.servers_judge(), !self.users.is_empty() && self.users_count()) {
+        let unless = match (
+            self.uses_radius_authentication(),
+            !self.users.is_empty() && self.uses_local_users(),
+        ) {
             _ if self.is_witness() => return None,
             (false, false) => return None,
             (false, true) => "",
@@ -117,7 +120,7 @@ impl Config {
     }
 
     /// Returns the reasons why no subscriber can log in, each with the key to fix.
-    fn serves_nobody(&self) -> Vec<(&'static str, &'static str)> {
+    fn login_blockers(&self) -> Vec<(&'static str, &'static str)> {
         if self.is_witness() {
             return Vec::new();
         }
@@ -129,13 +132,13 @@ impl Config {
             false => Some("has no profile with allowed = true, so no LAC can open a tunnel"),
         };
         let no_lac = no_lac.map(|text| ("lac", text));
-        no_lac.into_iter().chain(self.no_judge()).collect()
+        no_lac.into_iter().chain(self.missing_authentication()).collect()
     }
 
     /// Returns a key and an error message if neither local users nor RADIUS can authenticate a subscriber.
-    fn no_judge(&self) -> Option<(&'static str, &'static str)> {
+    fn missing_authentication(&self) -> Option<(&'static str, &'static str)> {
         let users = !self.users.is_empty();
-        if (users && self.users_count()) || self.servers_judge() {
+        if (users && self.uses_local_users()) || self.uses_radius_authentication() {
             return None;
         }
         Some(match (users, self.radius.is_empty()) {
@@ -158,7 +161,7 @@ impl Config {
     }
 
     /// Returns each list of RADIUS server groups that a LAC profile or a realm selects.
-    fn judges(&self) -> impl Iterator<Item = &Vec<String>> {
+    fn server_group_lists(&self) -> impl Iterator<Item = &Vec<String>> {
         let allowed = self.lacs.iter().filter(|lac| lac.allowed);
         let has_default = allowed.clone().any(|lac| lac.radius.is_none());
         let of_lacs = allowed.filter_map(|lac| lac.radius.as_ref());
@@ -167,22 +170,26 @@ impl Config {
     }
 
     /// Whether any login is checked against the local users.
-    fn users_count(&self) -> bool {
-        self.aaa.local != LocalUse::Never || self.judges().any(Vec::is_empty)
+    fn uses_local_users(&self) -> bool {
+        self.aaa.local != LocalUse::Never || self.server_group_lists().any(Vec::is_empty)
     }
 
     /// Whether any login is authenticated by a RADIUS server.
-    fn servers_judge(&self) -> bool {
+    fn uses_radius_authentication(&self) -> bool {
         let asked = self.radius.iter().filter(|server| server.auth_port != 0);
         let asked: HashSet<&String> = asked.map(|server| &server.group).collect();
-        self.aaa.local != LocalUse::Only && self.judges().flatten().any(|group| asked.contains(group))
+        self.aaa.local != LocalUse::Only
+            && self
+                .server_group_lists()
+                .flatten()
+                .any(|group| asked.contains(group))
     }
 
-    fn uncounted_judges(&self) -> Option<String> {
-        if !self.servers_judge() && self.aaa.local != LocalUse::Only {
+    fn unused_users_or_servers(&self) -> Option<String> {
+        if !self.uses_radius_authentication() && self.aaa.local != LocalUse::Only {
             return None;
         }
-        if !self.users.is_empty() && !self.users_count() {
+        if !self.users.is_empty() && !self.uses_local_users() {
             return Some(
                 "the [[user]]s are never used, because RADIUS authenticates every subscriber; remove them, \
                  or set [aaa] local to \"first\" or \"fallback\""
@@ -197,7 +204,7 @@ impl Config {
     }
 
     /// Warns about CoA clients without a listen address.
-    fn unheard_orders(&self) -> Option<String> {
+    fn coa_without_listener(&self) -> Option<String> {
         (!self.coa.policy.clients.is_empty() && self.coa.listen.is_empty()).then(|| {
             "[coa] listen is not set, so the node does not receive CoA-Requests or Disconnect-Requests from \
              the [[coa_client]]s"
@@ -207,7 +214,7 @@ impl Config {
 
     /// Warns about control characters in secrets. They usually come from a backslash in double quotes, which
     /// TOML reads as an escape.
-    fn changed_secrets(&self) -> Vec<String> {
+    fn control_characters_in_secrets(&self) -> Vec<String> {
         let users = self
             .users
             .iter()
@@ -232,7 +239,7 @@ impl Config {
     }
 
     /// Warns about a LAC profile that lets any host open tunnels.
-    fn open_to_all(&self) -> Option<String> {
+    fn unrestricted_lac_profile(&self) -> Option<String> {
         let is_open = |lac: &super::LacConfig| lac.secret.is_none() && lac.addresses.is_empty();
         let open = |lac: &&super::LacConfig| lac.allowed && is_open(lac) && lac.ipsec.mode().is_none();
         let lac = self.lacs.iter().find(open)?;
@@ -244,7 +251,7 @@ impl Config {
     }
 
     /// Warns about keepalive intervals below one second.
-    fn hasty(&self) -> Vec<String> {
+    fn short_keepalive_intervals(&self) -> Vec<String> {
         let intervals = [
             ("[l2tp] hello_interval", self.l2tp.hello_interval, "LAC"),
             ("[ppp] echo_interval", self.ppp.echo_interval, "subscriber"),
@@ -297,7 +304,7 @@ pub fn stray_variables(environment: impl IntoIterator<Item = (String, String)>) 
     let strays = environment.into_iter().filter_map(|(variable, value)| {
         let rest = variable.strip_prefix("HOLDFAST_")?;
         let known = rest.contains("__") || OTHER_VARIABLES.contains(&variable.as_str());
-        if known || is_of_kubernetes(rest, &value) {
+        if known || is_kubernetes_service_variable(rest, &value) {
             return None;
         }
         let section = rest.split_once('_').filter(|(section, _)| {
@@ -320,7 +327,7 @@ pub fn stray_variables(environment: impl IntoIterator<Item = (String, String)>) 
 
 /// Whether Kubernetes has set this variable. It sets variables for each Service in a pod's namespace, and a
 /// Service may be named "holdfast" or "holdfast-...".
-fn is_of_kubernetes(rest: &str, value: &str) -> bool {
+fn is_kubernetes_service_variable(rest: &str, value: &str) -> bool {
     let address = ["tcp://", "udp://", "sctp://"]
         .iter()
         .any(|scheme| value.starts_with(scheme));
@@ -368,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_hardly_meant_is_named() {
+    fn probably_unintended_settings_cause_warnings() {
         for right in [
             &[LAC, USER][..],
             &[LAC, RADIUS],
@@ -437,7 +444,7 @@ mod tests {
     }
 
     #[test]
-    fn subscribers_without_a_dns_server_are_pointed_out() {
+    fn missing_dns_server_causes_a_warning() {
         let no_dns = |parts: &[&str]| {
             let config = Config::parse(Path::new("h.toml"), &parts.concat(), []);
             config.expect("no mistake").no_dns().unwrap_or_default()
@@ -456,7 +463,7 @@ mod tests {
     }
 
     #[test]
-    fn a_variable_that_sets_nothing_is_named() {
+    fn ignored_environment_variable_causes_a_warning() {
         let stray =
             |variable: &str, value: &str| stray_variables([(variable.to_owned(), value.to_owned())]).pop();
         assert!(stray("HOLDFAST_PPP_MRU", "1400").is_some_and(|text| text.ends_with("HOLDFAST_PPP__MRU")));

@@ -8,7 +8,8 @@
 //!                                         the session table's thread ([`holdfast_runtime::table`])
 //! ```
 //!
-//! An actor owns its engine, delivers its inputs and carries out its outputs. It decides nothing, and no user data passes through it.
+//! An actor owns its engine, delivers its inputs and carries out its outputs. It decides nothing, and no user
+//! data passes through it.
 
 pub mod context;
 mod output_executor;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use holdfast_dataplane::rate::Limits;
 use holdfast_dataplane::sequence::SendSequence;
 use holdfast_dataplane::table::NO_FILTERS;
-use holdfast_dataplane::{Encapsulation, Magics, Pseudowire, SessionEntry, SessionShared, TunnelEntry};
+use holdfast_dataplane::{Encapsulation, MagicNumbers, Pseudowire, SessionEntry, SessionShared, TunnelEntry};
 use holdfast_protocol::v3::{Cookie, Format, Transport};
 use holdfast_protocol::{SessionId, TunnelId};
 
@@ -58,7 +58,7 @@ pub fn session(tunnel: u16, id: u16, address: [u8; 4]) -> SessionEntry {
         mppe: None,
         filters: NO_FILTERS,
         limits: Limits::default(),
-        magics: Magics { local: 7, peer: 9 },
+        magics: MagicNumbers { local: 7, peer: 9 },
         shared: Arc::new(SessionShared::new(SHARDS, SendSequence::default())),
     }
 }

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use etherparse::PacketBuilder;
-use holdfast_dataplane::filter::{Answer, Filter};
+use holdfast_dataplane::filter::{DenyReply, Filter};
 
 /// Builds a filter named `garden`.
-pub fn filter(rules: &[&str], answer: Answer) -> Arc<Filter> {
+pub fn filter(rules: &[&str], answer: DenyReply) -> Arc<Filter> {
     let rules = rules.iter().map(|rule| rule.parse().expect("a rule")).collect();
     Arc::new(Filter::new("garden", rules, answer, Arc::default()))
 }

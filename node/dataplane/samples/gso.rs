@@ -1,9 +1,9 @@
 //! A model of the kernel's GSO, which splits a coalesced packet into segments.
 
 use holdfast_dataplane::checksum::{pseudo_header, sum};
-use holdfast_dataplane::offload::vnet::{Kind, VnetHeader};
+use holdfast_dataplane::offload::vnet::{GsoType, VnetHeader};
 
-use super::packets::{FIN, PSH, fix};
+use super::packets::{FIN, PSH, fix_checksums};
 
 /// Segments a packet like the kernel's `tcp_gso_segment`, `__udp_gso_segment` and `inet_gso_segment`.
 pub fn segments((header, whole): &(VnetHeader, Vec<u8>)) -> Vec<Vec<u8>> {
@@ -12,13 +12,13 @@ pub fn segments((header, whole): &(VnetHeader, Vec<u8>)) -> Vec<Vec<u8>> {
     }
     let ip = usize::from(header.checksum_start);
     let (headers, payload) = whole.split_at(usize::from(header.header_length));
-    let (is_v6, is_udp) = (headers[0] >> 4 == 6, header.kind == Kind::Udp);
+    let (is_v6, is_udp) = (headers[0] >> 4 == 6, header.kind == GsoType::Udp);
     assert!(header.needs_checksum && whole.len() <= 65_535);
     assert_eq!(usize::from(header.checksum_offset), if is_udp { 6 } else { 16 });
     let segment = usize::from(header.segment);
     let count = payload.len().div_ceil(segment);
     assert!((2..=64).contains(&count));
-    check_whole(whole, ip, is_udp);
+    check_coalesced_packet(whole, ip, is_udp);
     let cut = |(at, part): (usize, &[u8])| {
         let mut packet = [headers, part].concat();
         let length = packet.len();
@@ -42,14 +42,14 @@ pub fn segments((header, whole): &(VnetHeader, Vec<u8>)) -> Vec<Vec<u8>> {
                 packet[ip + 13] &= !(FIN | PSH);
             }
         }
-        fix(&mut packet);
+        fix_checksums(&mut packet);
         packet
     };
     payload.chunks(segment).enumerate().map(cut).collect()
 }
 
 /// Checks the lengths and checksums of a coalesced packet that the kernel relies on.
-fn check_whole(whole: &[u8], ip: usize, is_udp: bool) {
+fn check_coalesced_packet(whole: &[u8], ip: usize, is_udp: bool) {
     let (protocol, addresses, length) = if ip == 40 {
         (whole[6], 8..40, usize::from(word(whole, 4)) + 40)
     } else {

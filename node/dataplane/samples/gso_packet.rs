@@ -2,7 +2,7 @@
 
 use etherparse::{Ipv4Header, Ipv6Header, TcpHeader, UdpHeader, ip_number};
 use holdfast_dataplane::checksum;
-use holdfast_dataplane::offload::vnet::{Kind, VnetHeader};
+use holdfast_dataplane::offload::vnet::{GsoType, VnetHeader};
 
 use super::packets::{FIN, PSH};
 
@@ -43,7 +43,7 @@ impl Flow {
         }
     }
 
-    fn transport(&self) -> usize {
+    fn transport_offset(&self) -> usize {
         match (self.ipv6, self.ip_options) {
             (false, words) => 20 + 4 * words,
             (true, 0) => 40,
@@ -63,7 +63,7 @@ impl Flow {
         if self.ipv6 {
             let mut ip = Ipv6Header {
                 traffic_class: 0x48,
-                payload_length: (length + self.transport() - 40) as u16,
+                payload_length: (length + self.transport_offset() - 40) as u16,
                 next_header: self.protocol(),
                 hop_limit: 61,
                 source: FROM6,
@@ -138,11 +138,11 @@ impl Flow {
     /// Builds the GSO packet as the kernel delivers it: the checksum field holds only the pseudo-header sum.
     pub fn large(&self) -> (VnetHeader, Vec<u8>) {
         let mut packet = self.packet(0, self.sequence, self.flags, &self.payload);
-        let transport = self.transport();
+        let transport = self.transport_offset();
         let kind = match (self.udp, self.ipv6) {
-            (true, _) => Kind::Udp,
-            (false, false) => Kind::Tcp4,
-            (false, true) => Kind::Tcp6,
+            (true, _) => GsoType::Udp,
+            (false, false) => GsoType::Tcp4,
+            (false, true) => GsoType::Tcp6,
         };
         let offset = if self.udp { 6 } else { 16 };
         let header = VnetHeader {

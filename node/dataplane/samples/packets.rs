@@ -45,7 +45,7 @@ impl Tcp {
         let mut header = TcpHeader::new(self.port, 80, self.sequence, 512);
         header.acknowledgment_number = 99;
         header.set_options_raw(self.options).expect("they fit");
-        let mut packet = header_of(
+        let mut packet = ip_header(
             self.v6,
             TCP,
             header.header_len() + self.payload,
@@ -55,7 +55,7 @@ impl Tcp {
         header.write(&mut packet).expect("a vector takes it");
         packet.extend(payload(self.sequence, self.payload));
         packet[start + TCP_FLAGS] = self.flags;
-        fix(&mut packet);
+        fix_checksums(&mut packet);
         packet
     }
 
@@ -74,7 +74,7 @@ pub fn payload(seed: u32, length: usize) -> impl Iterator<Item = u8> {
     (0..length).map(move |at| (seed as usize + at * 31) as u8)
 }
 
-fn header_of(v6: bool, protocol: u8, length: usize, identification: u16) -> Vec<u8> {
+fn ip_header(v6: bool, protocol: u8, length: usize, identification: u16) -> Vec<u8> {
     let mut packet = Vec::new();
     if v6 {
         let header = Ipv6Header {
@@ -96,18 +96,18 @@ fn header_of(v6: bool, protocol: u8, length: usize, identification: u16) -> Vec<
 }
 
 pub fn udp(v6: bool, port: u16, identification: u16, length: usize) -> Vec<u8> {
-    let mut packet = header_of(v6, UDP, 8 + length, identification);
+    let mut packet = ip_header(v6, UDP, 8 + length, identification);
     packet.extend(port.to_be_bytes());
     packet.extend(53u16.to_be_bytes());
     packet.extend(((8 + length) as u16).to_be_bytes());
     packet.extend([0, 0]);
     packet.extend(payload(u32::from(identification), length));
-    fix(&mut packet);
+    fix_checksums(&mut packet);
     packet
 }
 
 /// Recomputes all checksums of `packet`.
-pub fn fix(packet: &mut [u8]) {
+pub fn fix_checksums(packet: &mut [u8]) {
     let (ip, protocol, addresses) = if packet[0] >> 4 == 4 {
         let header = usize::from(packet[0] & 15) * 4;
         ip::set_checksum(&mut packet[..header]);

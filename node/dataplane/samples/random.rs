@@ -4,13 +4,13 @@ use etherparse::IpFragOffset;
 use proptest::prelude::*;
 
 use holdfast_dataplane::ip;
-use holdfast_dataplane::offload::coalesce::{Form, form};
+use holdfast_dataplane::offload::coalesce::{PacketClass, classify_packet};
 
 use super::packets::{ACK, FIN, PSH, Tcp, udp};
 
 /// Describes one packet: which of a few similar flows it belongs to, and which anomalies it has.
 #[derive(Clone, Debug)]
-pub struct Step {
+pub struct PacketSpec {
     flow: u8,
     short: bool,
     flags: u8,
@@ -19,7 +19,7 @@ pub struct Step {
     fragment: bool,
 }
 
-pub fn step() -> impl Strategy<Value = Step> {
+pub fn any_packet_spec() -> impl Strategy<Value = PacketSpec> {
     let flags = prop::sample::select(vec![
         ACK,
         ACK,
@@ -34,7 +34,7 @@ pub fn step() -> impl Strategy<Value = Step> {
     let rare = prop::bool::weighted;
     let spoil = prop::option::weighted(0.1, (0usize..90, 1u8..));
     (0u8..6, rare(0.1), flags, spoil, rare(0.1), rare(0.03)).prop_map(
-        |(flow, short, flags, spoil, gap, fragment)| Step {
+        |(flow, short, flags, spoil, gap, fragment)| PacketSpec {
             flow,
             short,
             flags,
@@ -47,7 +47,7 @@ pub fn step() -> impl Strategy<Value = Step> {
 
 /// Builds the packets that `steps` describe. Flows 0 and 1 are TCP/IPv4, 2 is TCP/IPv6, 3 and 4 are UDP/IPv4,
 /// and 5 is UDP/IPv6.
-pub fn packets(steps: &[Step]) -> Vec<Vec<u8>> {
+pub fn packets(steps: &[PacketSpec]) -> Vec<Vec<u8>> {
     let mut next = [(1u32, 0u16); 6];
     let mut packets = Vec::new();
     for step in steps {
@@ -92,11 +92,11 @@ pub fn packets(steps: &[Step]) -> Vec<Vec<u8>> {
 /// Returns the flow key for ordering checks: IP version, protocol, addresses and ports. Returns `None` if the
 /// ports are not visible. Such a packet must stay in order with all flows; see `in_order`.
 pub fn flow(packet: &[u8]) -> Option<Vec<u8>> {
-    match form(packet) {
-        Form::Flow(layout) if layout.ip == 20 => Some([&[4, packet[9]], &packet[12..24]].concat()),
-        Form::Flow(_) => Some([&[6, packet[6]], &packet[8..44]].concat()),
-        Form::Other => Some(vec![0]),
-        Form::Hidden => None,
+    match classify_packet(packet) {
+        PacketClass::Flow(layout) if layout.ip == 20 => Some([&[4, packet[9]], &packet[12..24]].concat()),
+        PacketClass::Flow(_) => Some([&[6, packet[6]], &packet[8..44]].concat()),
+        PacketClass::Other => Some(vec![0]),
+        PacketClass::Hidden => None,
     }
 }
 

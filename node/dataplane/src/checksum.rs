@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pseudo_header_is_as_etherparse_sums_it() {
+    fn pseudo_header_sum_matches_etherparse() {
         let mut packet = Vec::new();
         let udp = etherparse::PacketBuilder::ipv4([10, 1, 2, 3], [192, 0, 2, 9], 64).udp(4000, 53);
         udp.write(&mut packet, b"odd").expect("a vector takes it");
@@ -87,7 +87,7 @@ mod tests {
     }
 
     /// Reference implementation that adds one word at a time.
-    fn plainly(data: &[u8]) -> u32 {
+    fn reference_sum(data: &[u8]) -> u32 {
         let word = |pair: &[u8]| u64::from(pair[0]) << 8 | pair.get(1).map_or(0, |low| u64::from(*low));
         fold(data.chunks(2).map(word).sum())
     }
@@ -95,19 +95,23 @@ mod tests {
     #[test]
     fn the_largest_sums_do_not_overflow() {
         for length in [31, 32, 33, 65_535, 1 << 20] {
-            assert_eq!(sum(&vec![0xff; length]), plainly(&vec![0xff; length]), "{length}");
+            assert_eq!(
+                sum(&vec![0xff; length]),
+                reference_sum(&vec![0xff; length]),
+                "{length}"
+            );
         }
         assert_eq!((sum(&[0; 100]), sum(&[])), (0, 0));
     }
 
     proptest! {
         #[test]
-        fn equals_the_plain_sum(data in prop::collection::vec(any::<u8>(), 0..300)) {
-            prop_assert_eq!(sum(&data), plainly(&data));
+        fn sum_matches_the_reference_implementation(data in prop::collection::vec(any::<u8>(), 0..300)) {
+            prop_assert_eq!(sum(&data), reference_sum(&data));
         }
 
         #[test]
-        fn update_equals_a_fresh_sum(mut data in prop::collection::vec(any::<u8>(), 4..80), at in 0usize..80, new: u16) {
+        fn incremental_update_matches_recomputation(mut data in prop::collection::vec(any::<u8>(), 4..80), at in 0usize..80, new: u16) {
             data[0] = 0x45; // Avoid all-zero data, where +0 and -0 would differ.
             let at = 1 + at % (data.len() - 2);
             let before = of(&data);

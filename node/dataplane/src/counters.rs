@@ -18,18 +18,18 @@ use arc_swap::ArcSwap;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 
 pub use self::shard::{ShardCounters, ShardTotals};
-use self::xdp::{Counted, Fast};
-pub use self::xdp::{FastSlot, FastSlots};
+use self::xdp::{XdpCounters, XdpTotals};
+pub use self::xdp::{XdpSlot, XdpSlots};
 use super::drop_reason::DropReason;
 use super::ledger::{self, Account, CacheLine};
 use super::path_mtu::UNLIMITED;
-use super::probe::{Meter, Plan};
+use super::probe::{Meter, ProbePlan};
 use super::rate::{Aggregates, Buckets, Direction};
 use super::sequence::SendSequence;
 
 /// Number of leading drop reasons that a session counts in each shard's cache line. Each remaining reason has
 /// one counter that all shards share.
-const DROPS_IN_LINE: usize = DropReason::TooBig as usize + 1;
+const DROPS_IN_CACHE_LINE: usize = DropReason::TooBig as usize + 1;
 
 /// Adds to a counter. The caller must be its only writer.
 fn add(counter: &AtomicU64, amount: u64) {
@@ -46,7 +46,7 @@ fn since_boot(noted_ms: u64) -> Option<Duration> {
 /// The per-shard counters of one session. Each shard has its own cache line, to avoid false sharing. A cache
 /// line holds the [`ledger::Counts`], followed by 32-bit saturating drop counters, two per word.
 #[derive(Debug)]
-enum Lines {
+enum PerShardCounters {
     Own(Box<[CacheLine]>),
     InLedger(Account),
 }
@@ -55,9 +55,9 @@ enum Lines {
 const RECEIVED: usize = 0;
 const SENT: usize = 2;
 const DROPS: usize = 4;
-const _: () = assert!(DROPS + DROPS_IN_LINE.div_ceil(2) <= size_of::<CacheLine>() / size_of::<u64>());
+const _: () = assert!(DROPS + DROPS_IN_CACHE_LINE.div_ceil(2) <= size_of::<CacheLine>() / size_of::<u64>());
 
-impl Lines {
+impl PerShardCounters {
     fn all(&self) -> &[CacheLine] {
         match self {
             Self::Own(lines) => lines,
@@ -73,7 +73,7 @@ impl Lines {
 }
 
 /// Returns the word that holds the drop counter for `reason`, and the counter's bit offset in it.
-fn drops_in(line: &CacheLine, reason: usize) -> (&AtomicU64, usize) {
+fn drop_counter(line: &CacheLine, reason: usize) -> (&AtomicU64, usize) {
     (&line.0[DROPS + reason / 2], reason % 2 * 32)
 }
 
@@ -106,7 +106,7 @@ impl SessionTotals {
 const _: () = assert!(size_of::<SessionShared>() <= 448 - 2 * size_of::<usize>());
 
 /// A shared empty list, which saves one allocation per session.
-static NO_NAME_SERVERS: LazyLock<Arc<Vec<IpAddr>>> = LazyLock::new(Arc::default);
+static NO_DNS_SERVERS: LazyLock<Arc<Vec<IpAddr>>> = LazyLock::new(Arc::default);
 
 /// Session state that the session's actor and all shards share, mainly counters and the send sequence number.
 ///
@@ -114,7 +114,7 @@ static NO_NAME_SERVERS: LazyLock<Arc<Vec<IpAddr>>> = LazyLock::new(Arc::default)
 #[derive(Debug)]
 #[repr(C)]
 pub struct SessionShared {
-    shards: Lines,
+    shards: PerShardCounters,
     /// Written only by the shard that handles the session's tunnel.
     last_received_ms: AtomicU64,
     /// The tunnel switching target, as packed tunnel and session IDs, or 0 for none. See
@@ -138,9 +138,9 @@ pub struct SessionShared {
     interface_id: AtomicU64,
     /// See [`crate::SessionEntry::name_servers`]. Rarely needed, so it is not copied into each shard's table.
     name_servers: ArcSwap<Vec<IpAddr>>,
-    fast: Mutex<Fast>,
+    fast: Mutex<XdpCounters>,
     /// Saturating counters for the drop reasons that do not fit into the per-shard cache lines.
-    more_drops: [AtomicU32; DropReason::OF_SESSIONS - DROPS_IN_LINE],
+    more_drops: [AtomicU32; DropReason::OF_SESSIONS - DROPS_IN_CACHE_LINE],
     /// Loss, latency and traffic that have not been recorded yet.
     pub meter: Meter,
 }
@@ -150,15 +150,15 @@ impl SessionShared {
     /// committed for this node; see [`SendSequence::new`].
     pub fn new(shards: usize, sequence: SendSequence) -> Self {
         let lines = (0..shards).map(|_| CacheLine::default()).collect();
-        Self::with(Lines::Own(lines), sequence)
+        Self::with_counters(PerShardCounters::Own(lines), sequence)
     }
 
     /// Like [`Self::new`], but stores the counters in the ledger, where they outlive the process.
     pub fn in_ledger(account: Account, sequence: SendSequence) -> Self {
-        Self::with(Lines::InLedger(account), sequence)
+        Self::with_counters(PerShardCounters::InLedger(account), sequence)
     }
 
-    fn with(shards: Lines, sequence: SendSequence) -> Self {
+    fn with_counters(shards: PerShardCounters, sequence: SendSequence) -> Self {
         Self {
             shards,
             last_received_ms: AtomicU64::new(NEVER),
@@ -170,7 +170,7 @@ impl SessionShared {
             sequence,
             buckets: Buckets::default(),
             interface_id: AtomicU64::new(0),
-            name_servers: ArcSwap::new(NO_NAME_SERVERS.clone()),
+            name_servers: ArcSwap::new(NO_DNS_SERVERS.clone()),
             fast: Mutex::default(),
             more_drops: Default::default(),
             meter: Meter::default(),
@@ -181,31 +181,31 @@ impl SessionShared {
     #[inline]
     pub fn fetch_for_probe(&self) {
         black_box((self.last_received_ms.load(Relaxed), self.onward.load(Relaxed)));
-        self.meter.fetch();
+        self.meter.prefetch();
     }
 
-    fn fast(&self) -> MutexGuard<'_, Fast> {
+    fn xdp_counters(&self) -> MutexGuard<'_, XdpCounters> {
         self.fast.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Registers the XDP map slots in which the fast path now counts this session's traffic, starting from
     /// zero. The session's token buckets move into these slots.
-    pub fn begin_fast(&self, pair: u32, slots: FastSlots) {
-        if let Lines::InLedger(account) = &self.shards {
+    pub fn begin_fast(&self, pair: u32, slots: XdpSlots) {
+        if let PerShardCounters::InLedger(account) = &self.shards {
             account.begin_pair(pair);
         }
         self.buckets.up.share(&slots.directions[0].until);
         self.buckets.down.share(&slots.directions[1].until);
-        self.fast().begin(slots);
+        self.xdp_counters().begin(slots);
     }
 
     /// Takes the final counts and the token buckets out of slots that the XDP program no longer updates.
     /// Another session can then reuse the slots.
-    pub fn end_fast(&self, pair: u32, slots: FastSlots) {
+    pub fn end_fast(&self, pair: u32, slots: XdpSlots) {
         self.buckets.up.keep(&slots.directions[0].until);
         self.buckets.down.keep(&slots.directions[1].until);
-        if let Some(ended) = self.fast().end(slots)
-            && let Lines::InLedger(account) = &self.shards
+        if let Some(ended) = self.xdp_counters().end(slots)
+            && let PerShardCounters::InLedger(account) = &self.shards
         {
             account.end_pair(pair, ended);
         }
@@ -307,11 +307,11 @@ impl SessionShared {
     /// Counts dropped packets. Ignores reasons that are not counted per session.
     pub fn count_drops(&self, shard: usize, reason: DropReason, packets: u32) {
         let reason = reason as usize;
-        if reason < DROPS_IN_LINE {
-            let (word, bit) = drops_in(&self.shards.all()[shard], reason);
+        if reason < DROPS_IN_CACHE_LINE {
+            let (word, bit) = drop_counter(&self.shards.all()[shard], reason);
             let room = u32::MAX - (word.load(Relaxed) >> bit) as u32;
             add(word, u64::from(packets.min(room)) << bit);
-        } else if let Some(counter) = self.more_drops.get(reason - DROPS_IN_LINE) {
+        } else if let Some(counter) = self.more_drops.get(reason - DROPS_IN_CACHE_LINE) {
             let more = |count: u32| (packets > 0).then_some(count.saturating_add(packets));
             let _ = counter.fetch_update(Relaxed, Relaxed, more);
         }
@@ -345,22 +345,24 @@ impl SessionShared {
             black_box(line.0[RECEIVED].load(Relaxed));
         }
         // Taking a lock waits for all earlier loads, so the slots are read afterwards.
-        let slots: Vec<_> = sessions.filter_map(|session| session.fast().current).collect();
-        black_box(slots.iter().fold(Counted::default(), Counted::plus));
+        let slots: Vec<_> = sessions
+            .filter_map(|session| session.xdp_counters().current)
+            .collect();
+        black_box(slots.iter().fold(XdpTotals::default(), XdpTotals::plus));
     }
 
     /// Returns the current totals over all shards and the fast path.
     pub fn totals(&self) -> SessionTotals {
-        let Counted {
+        let XdpTotals {
             counts: fast,
             policed,
-        } = self.fast().counted();
+        } = self.xdp_counters().totals();
         let lines = || self.shards.all().iter();
         let [received_packets, received_octets, sent_packets, sent_octets] =
             lines().map(|line| line.read(0)).fold(fast, ledger::sum);
         let dropped = |(word, bit): (&AtomicU64, usize)| u64::from((word.load(Relaxed) >> bit) as u32);
-        let mut drops = std::array::from_fn(|reason| match reason.checked_sub(DROPS_IN_LINE) {
-            None => lines().map(|line| dropped(drops_in(line, reason))).sum(),
+        let mut drops = std::array::from_fn(|reason| match reason.checked_sub(DROPS_IN_CACHE_LINE) {
+            None => lines().map(|line| dropped(drop_counter(line, reason))).sum(),
             Some(more) => u64::from(self.more_drops[more].load(Relaxed)),
         });
         drops[DropReason::RateUp as usize] += policed[0];
@@ -413,12 +415,12 @@ impl TunnelShared {
     }
 
     /// Returns how this node probes the subscriber lines in the tunnel.
-    pub fn plan(&self) -> Plan {
-        Plan::unpack(self.plan.load(Relaxed))
+    pub fn plan(&self) -> ProbePlan {
+        ProbePlan::unpack(self.plan.load(Relaxed))
     }
 
     /// Sets [`Self::plan`].
-    pub fn set_plan(&self, plan: Plan) {
+    pub fn set_plan(&self, plan: ProbePlan) {
         self.plan.store(plan.pack(), Relaxed);
     }
 
@@ -494,7 +496,7 @@ mod tests {
     }
 
     #[test]
-    fn each_reason_has_its_own_count_which_stops_at_its_end() {
+    fn each_drop_reason_has_its_own_saturating_counter() {
         let shared = SessionShared::new(1, SendSequence::default());
         shared.shards.all()[0].0[DROPS].store(u32::MAX.into(), Relaxed);
         shared.count_drops(0, DropReason::Filter, u32::MAX);

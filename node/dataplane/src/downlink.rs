@@ -13,13 +13,13 @@ use super::encapsulation::HEADER_MAX;
 use super::filter::Direction;
 use super::header::{self, DATA_HEADER};
 use super::icmp;
-use super::ip::View;
+use super::ip::IpHeaderView;
 use super::ipsec::Payload;
 use super::mppe;
 use super::mss;
-use super::sequence::Drawn;
+use super::sequence::NextSequence;
 use super::table::{ForwardingTable, Session};
-use super::uplink::{PPP_IPV4, PPP_IPV6, PPP_MPPE, Policy};
+use super::uplink::{PPP_IPV4, PPP_IPV6, PPP_MPPE, ShardPolicy};
 
 /// Length of the PPP Address, Control and Protocol fields.
 const PPP_HEADER: usize = 4;
@@ -28,24 +28,24 @@ const PPP_HEADER: usize = 4;
 pub const HEADROOM: usize = HEADER_MAX + PPP_HEADER + mppe::OVERHEAD as usize;
 
 /// Length of the L2TP and PPP headers of an L2TPv2 data message without sequence numbers.
-pub const DATA_LEAD: usize = DATA_HEADER + PPP_HEADER;
+pub const V2_DATA_HEADERS_LEN: usize = DATA_HEADER + PPP_HEADER;
 
 /// The action to take for a downstream packet.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Downlink {
+pub enum DownlinkAction {
     /// Send the packet in one piece.
-    Send(View),
+    Send(IpHeaderView),
     /// Split the packet into IPv4 fragments of at most `mtu` bytes.
     Fragment {
         /// The packet's header.
-        view: View,
+        view: IpHeaderView,
         /// The session's MTU in bytes.
         mtu: u16,
     },
     /// Drop the packet, and report `mtu` to its sender in an ICMP error (S-101).
     TooBig {
         /// The packet's header.
-        view: View,
+        view: IpHeaderView,
         /// The session's MTU in bytes.
         mtu: u16,
     },
@@ -68,7 +68,7 @@ pub fn lacks_ipsec(table: &ForwardingTable, session: &Session) -> bool {
 
 /// Returns the shard of the session's tunnel, which must send the packets of an anchored session. Returns
 /// `None` if the current shard may send them.
-pub fn anchor_shard(table: &ForwardingTable, session: &Session, policy: &Policy) -> Option<usize> {
+pub fn anchor_shard(table: &ForwardingTable, session: &Session, policy: &ShardPolicy) -> Option<usize> {
     if !session.is_anchored() {
         return None;
     }
@@ -81,8 +81,8 @@ pub fn anchor_shard(table: &ForwardingTable, session: &Session, policy: &Policy)
 ///
 /// # Errors
 /// The reason to drop the packet.
-pub fn route(table: &ForwardingTable, packet: &[u8]) -> Result<(u32, View), DropReason> {
-    let view = View::parse(packet)?;
+pub fn route(table: &ForwardingTable, packet: &[u8]) -> Result<(u32, IpHeaderView), DropReason> {
+    let view = IpHeaderView::parse(packet)?;
     // If a LAC's address is routed into the TUN device, our own L2TP datagrams would loop forever (S-100).
     let is_l2tp = || {
         view.protocol == IP_PROTOCOL
@@ -107,10 +107,10 @@ pub fn route(table: &ForwardingTable, packet: &[u8]) -> Result<(u32, View), Drop
 ///
 /// # Errors
 /// The reason to drop the packets.
-pub fn pass_filters(
+pub fn apply_filters(
     table: &ForwardingTable,
     session: u32,
-    view: &View,
+    view: &IpHeaderView,
     packet: &[u8],
     packets: usize,
 ) -> Result<(), DropReason> {
@@ -123,68 +123,73 @@ pub fn pass_filters(
 
 /// Decides whether to send, fragment or drop a packet for `session`, and clamps the MSS of a TCP SYN in
 /// place. Counts drops for the session.
-pub fn judge(session: &Session, policy: &Policy, packet: &mut [u8], view: View) -> Downlink {
+pub fn choose_action(
+    session: &Session,
+    policy: &ShardPolicy,
+    packet: &mut [u8],
+    view: IpHeaderView,
+) -> DownlinkAction {
     if !session.open {
         session.shared.count_drop(policy.shard, DropReason::NotOpen);
-        return Downlink::Drop(DropReason::NotOpen);
+        return DownlinkAction::Drop(DropReason::NotOpen);
     }
     clamp_mss(session, packet, &view);
     let mtu = session.mtu;
     if view.length <= usize::from(mtu) {
-        Downlink::Send(view)
+        DownlinkAction::Send(view)
     } else if view.dont_fragment {
         session.shared.count_drop(policy.shard, DropReason::TooBig);
-        Downlink::TooBig { view, mtu }
+        DownlinkAction::TooBig { view, mtu }
     } else {
-        Downlink::Fragment { view, mtu }
+        DownlinkAction::Fragment { view, mtu }
     }
 }
 
 /// Returns whether packets of up to `length` bytes can be sent unfragmented, unsequenced and unencrypted. The
 /// caller can then skip the per-packet checks.
-pub fn is_plain(session: &Session, length: usize) -> bool {
+pub fn can_send_unchanged(session: &Session, length: usize) -> bool {
     session.open && !session.is_anchored() && length <= usize::from(session.mtu)
 }
 
 /// Clamps the MSS of a TCP SYN in place.
-pub fn clamp_mss(session: &Session, packet: &mut [u8], view: &View) {
+pub fn clamp_mss(session: &Session, packet: &mut [u8], view: &IpHeaderView) {
     if session.mss_clamp {
         mss::clamp(packet, view, session.mtu);
     }
 }
 
 /// Builds the L2TP and PPP headers that precede every packet of an unsequenced session.
-pub fn lead<'a>(
+pub fn build_headers<'a>(
     table: &ForwardingTable,
     session: &Session,
     ipv4: bool,
     buffer: &'a mut [u8; HEADROOM],
 ) -> &'a [u8] {
-    let start = write_lead(table, session, buffer, HEADROOM, protocol(ipv4), None);
+    let start = write_headers(table, session, buffer, HEADROOM, ppp_protocol(ipv4), None);
     &buffer[start..]
 }
 
 /// Returns the IP packet in an L2TPv2 datagram that this module built, or `None` if it carries none.
-pub fn inner(datagram: &[u8]) -> Option<&[u8]> {
+pub fn inner_packet(datagram: &[u8]) -> Option<&[u8]> {
     let header::Header::Data { frame, .. } = header::parse(datagram).ok()? else {
         return None;
     };
-    packet_of(&datagram[frame])
+    packet_in_frame(&datagram[frame])
 }
 
 /// Returns the IP packet in a PPP frame that this module built, or `None` if it carries none.
-pub fn packet_of(frame: &[u8]) -> Option<&[u8]> {
+pub fn packet_in_frame(frame: &[u8]) -> Option<&[u8]> {
     let (head, packet) = frame.split_first_chunk::<PPP_HEADER>()?;
     let protocol = u16::from_be_bytes([head[2], head[3]]);
     matches!(protocol, PPP_IPV4 | PPP_IPV6).then_some(packet)
 }
 
-const fn protocol(ipv4: bool) -> u16 {
+const fn ppp_protocol(ipv4: bool) -> u16 {
     if ipv4 { PPP_IPV4 } else { PPP_IPV6 }
 }
 
 /// Writes the PPP and L2TP headers directly before offset `at`, and returns their start offset.
-fn write_lead(
+fn write_headers(
     table: &ForwardingTable,
     session: &Session,
     buffer: &mut [u8],
@@ -204,7 +209,7 @@ fn write_lead(
 pub struct Encapsulated {
     /// Offset of the L2TP header.
     pub start: usize,
-    /// See [`Drawn::ask`].
+    /// See [`NextSequence::ask`].
     pub ask: Option<u64>,
 }
 
@@ -218,18 +223,18 @@ pub struct Encapsulated {
 pub fn encapsulate(
     table: &ForwardingTable,
     session: &Session,
-    policy: &Policy,
+    policy: &ShardPolicy,
     buffer: &mut [u8],
     at: usize,
     length: usize,
 ) -> Result<Encapsulated, Option<u64>> {
     let ipv4 = buffer[at] >> 4 == 4;
     let (ns, ask) = if session.sequencing {
-        number(&session.shared, policy.shard)?
+        next_sequence_number(&session.shared, policy.shard)?
     } else {
         (None, None)
     };
-    let start = write_lead(table, session, buffer, at, protocol(ipv4), ns);
+    let start = write_headers(table, session, buffer, at, ppp_protocol(ipv4), ns);
     session.shared.count_sent(policy.shard, length);
     Ok(Encapsulated { start, ask })
 }
@@ -239,7 +244,7 @@ pub fn encapsulate(
 pub fn encapsulate_encrypted(
     table: &mut ForwardingTable,
     index: u32,
-    policy: &Policy,
+    policy: &ShardPolicy,
     buffer: &mut [u8],
     length: usize,
     ns: Option<u32>,
@@ -253,13 +258,13 @@ pub fn encapsulate_encrypted(
     // Router Advertisements and DHCPv6 come from a link-local address. They must not keep an idle session alive.
     let is_traffic = ipv4 || !buffer[HEADROOM + 8..].starts_with(&[0xfe, 0x80]);
     let at = HEADROOM - usize::from(mppe::OVERHEAD);
-    buffer[at + mppe::HEADER..HEADROOM].copy_from_slice(&protocol(ipv4).to_be_bytes());
+    buffer[at + mppe::HEADER..HEADROOM].copy_from_slice(&ppp_protocol(ipv4).to_be_bytes());
     cipher.encrypt(&mut buffer[at..HEADROOM + length]);
     let session = table.session(index);
     if is_traffic {
         session.shared.count_sent(policy.shard, length);
     }
-    Some(write_lead(table, session, buffer, at, PPP_MPPE, ns))
+    Some(write_headers(table, session, buffer, at, PPP_MPPE, ns))
 }
 
 /// Takes the Ns for the next data message of a sequenced session. Also returns the request for the next
@@ -267,8 +272,11 @@ pub fn encapsulate_encrypted(
 ///
 /// # Errors
 /// See [`encapsulate`].
-pub fn number(shared: &SessionShared, shard: usize) -> Result<(Option<u32>, Option<u64>), Option<u64>> {
-    let Drawn { ns, ask } = shared.sequence.draw();
+pub fn next_sequence_number(
+    shared: &SessionShared,
+    shard: usize,
+) -> Result<(Option<u32>, Option<u64>), Option<u64>> {
+    let NextSequence { ns, ask } = shared.sequence.draw();
     if ns.is_none() {
         shared.count_drop(shard, DropReason::SequenceExhausted);
         return Err(ask);
@@ -288,7 +296,7 @@ mod tests {
     use proptest::prelude::*;
     use std::sync::Arc;
 
-    const POLICY: Policy = Policy {
+    const POLICY: ShardPolicy = ShardPolicy {
         shard: 2,
         shards: SHARDS,
         own_address: std::net::Ipv4Addr::new(10, 9, 9, 9),
@@ -307,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn no_subscriber_is_told_to_go_another_way() {
+    fn icmp_redirects_to_subscribers_are_dropped() {
         let mut entry = entry();
         entry.routes = vec!["2001:db8::/56".parse().expect("a prefix")];
         let table = table(entry);
@@ -335,9 +343,9 @@ mod tests {
         packet
     }
 
-    fn judged(table: &ForwardingTable, packet: &[u8]) -> Downlink {
+    fn action_for(table: &ForwardingTable, packet: &[u8]) -> DownlinkAction {
         let (index, view) = route(table, packet).expect("a session has the address");
-        judge(table.session(index), &POLICY, &mut packet.to_vec(), view)
+        choose_action(table.session(index), &POLICY, &mut packet.to_vec(), view)
     }
 
     fn encapsulated(table: &ForwardingTable, packet: &[u8]) -> Result<(Vec<u8>, Option<u64>), Option<u64>> {
@@ -355,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn the_octets_on_the_wire() {
+    fn encapsulation_produces_the_expected_wire_format() {
         let table = table(entry());
         let packet = packet([192, 0, 2, 9], 53, 40);
         let (datagram, ask) = encapsulated(&table, &packet).expect("no number is needed");
@@ -382,13 +390,13 @@ mod tests {
         let (datagram, _) = encapsulated(&table, &to(60)).expect("no number is needed");
         assert_eq!(datagram[6..10], [0xff, 3, 0, 0x57]);
         assert!(matches!(
-            judged(&table, &to(1401)),
-            Downlink::TooBig { mtu: 1400, .. }
+            action_for(&table, &to(1401)),
+            DownlinkAction::TooBig { mtu: 1400, .. }
         ));
     }
 
     #[test]
-    fn a_sequenced_session_numbers_from_its_committed_block_and_no_further() {
+    fn sequenced_session_uses_only_committed_sequence_numbers() {
         let mut entry = entry();
         entry.sequencing = true;
         entry.shared = Arc::new(SessionShared::new(SHARDS, SendSequence::new(BLOCK, BLOCK + 2)));
@@ -417,31 +425,31 @@ mod tests {
     }
 
     #[test]
-    fn s_101_what_is_larger_than_the_mtu_is_cut_or_refused() {
+    fn s_101_packet_above_the_mtu_is_fragmented_or_rejected() {
         let table = table(entry());
         let mut packet = packet([192, 0, 2, 9], 53, 1401);
         packet[6] = 0;
         assert!(matches!(
-            judged(&table, &packet),
-            Downlink::Fragment { mtu: 1400, .. }
+            action_for(&table, &packet),
+            DownlinkAction::Fragment { mtu: 1400, .. }
         ));
         packet[6] = 0x40; // DF
         assert!(matches!(
-            judged(&table, &packet),
-            Downlink::TooBig { mtu: 1400, .. }
+            action_for(&table, &packet),
+            DownlinkAction::TooBig { mtu: 1400, .. }
         ));
         assert_eq!(table.session(0).shared.totals().dropped(DropReason::TooBig), 1);
         let fits = self::packet([192, 0, 2, 9], 53, 1400);
-        assert!(matches!(judged(&table, &fits), Downlink::Send(view) if view.length == 1400));
+        assert!(matches!(action_for(&table, &fits), DownlinkAction::Send(view) if view.length == 1400));
     }
 
     #[test]
-    fn a_session_that_is_not_open_gets_nothing() {
+    fn packets_for_a_session_that_is_not_open_are_dropped() {
         let mut entry = entry();
         entry.open = false;
         let table = table(entry);
-        let verdict = judged(&table, &packet([192, 0, 2, 9], 53, 40));
-        assert_eq!(verdict, Downlink::Drop(DropReason::NotOpen));
+        let verdict = action_for(&table, &packet([192, 0, 2, 9], 53, 40));
+        assert_eq!(verdict, DownlinkAction::Drop(DropReason::NotOpen));
         assert_eq!(table.session(0).shared.totals().dropped(DropReason::NotOpen), 1);
     }
 
@@ -454,7 +462,7 @@ mod tests {
     }
 
     #[test]
-    fn s_100_our_own_l2tp_does_not_come_back_through_the_tun() {
+    fn s_100_own_l2tp_datagrams_do_not_loop_through_the_tun() {
         let table = table(entry());
         assert_eq!(
             route(&table, &packet([198, 51, 100, 1], 1701, 40)),
@@ -466,7 +474,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn nothing_the_kernel_gives_panics(mut packet in prop::collection::vec(any::<u8>(), 20..200), mtu in 0u16..200) {
+        fn arbitrary_packets_from_the_tun_cause_no_panic(mut packet in prop::collection::vec(any::<u8>(), 20..200), mtu in 0u16..200) {
             packet[0] = 0x40 | packet[0] & 0x0f;
             packet[2] = 0;
             packet[16..20].copy_from_slice(&[10, 0, 0, 1]);
@@ -474,9 +482,9 @@ mod tests {
             entry.mtu = mtu;
             let table = table(entry);
             let Ok((index, view)) = route(&table, &packet) else { return Ok(()) };
-            match judge(table.session(index), &POLICY, &mut packet, view) {
-                Downlink::Send(view) => prop_assert!(view.length <= usize::from(mtu.max(MIN_MTU))),
-                Downlink::Fragment { view, mtu } => {
+            match choose_action(table.session(index), &POLICY, &mut packet, view) {
+                DownlinkAction::Send(view) => prop_assert!(view.length <= usize::from(mtu.max(MIN_MTU))),
+                DownlinkAction::Fragment { view, mtu } => {
                     let mut out = [0; 200];
                     let fragments = Fragments::new(&packet[..view.length], view.header, mtu);
                     let lengths = fragments.map(|mut fragments| {
@@ -484,10 +492,10 @@ mod tests {
                     });
                     prop_assert!(lengths.is_some_and(|all| all.iter().all(|length| *length <= usize::from(mtu))));
                 }
-                Downlink::TooBig { view, mtu } => {
+                DownlinkAction::TooBig { view, mtu } => {
                     icmp::error(&packet, &view, icmp::Error::TooBig(mtu), None, &mut [0; icmp::MAX_ERROR]);
                 }
-                Downlink::Drop(reason) => prop_assert!(false, "{reason:?}"),
+                DownlinkAction::Drop(reason) => prop_assert!(false, "{reason:?}"),
             }
         }
     }

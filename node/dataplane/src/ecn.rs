@@ -11,7 +11,7 @@
 
 use super::checksum;
 use super::ethernet::frame;
-use super::ip::View;
+use super::ip::IpHeaderView;
 
 /// Mask of the ECN bits in the TOS or Traffic Class octet.
 pub const ECN: u8 = 3;
@@ -31,7 +31,7 @@ const V4_CHECKSUM: std::ops::Range<usize> = 10..12;
 /// instead.
 #[must_use]
 pub fn mark(packet: &mut [u8]) -> bool {
-    carry(packet, CE)
+    propagate(packet, CE)
 }
 
 /// Like [`mark`], for the IP packet in a PPP frame. Returns `false` for any other frame.
@@ -41,7 +41,7 @@ pub fn mark_ppp(frame: &mut [u8]) -> bool {
         [0xff, 0x03, 0, 0x21 | 0x57, packet @ ..]
         | [0xff, 0x03, 0x21 | 0x57, packet @ ..]
         | [0, 0x21 | 0x57, packet @ ..]
-        | [0x21 | 0x57, packet @ ..] => View::parse(packet).is_ok() && mark(packet),
+        | [0x21 | 0x57, packet @ ..] => IpHeaderView::parse(packet).is_ok() && mark(packet),
         _ => false,
     }
 }
@@ -52,7 +52,7 @@ pub fn mark_ethernet(frame: &mut [u8]) -> bool {
     let at = frame::payload_start(frame);
     match frame.get_mut(at - 2..) {
         Some([0x08, 0x00, packet @ ..] | [0x86, 0xdd, packet @ ..]) => {
-            View::parse(packet).is_ok() && mark(packet)
+            IpHeaderView::parse(packet).is_ok() && mark(packet)
         }
         _ => false,
     }
@@ -61,7 +61,7 @@ pub fn mark_ethernet(frame: &mut [u8]) -> bool {
 /// Propagates the outer ECN field to a well-formed inner packet. Returns `false` if the packet must be
 /// dropped: it is not ECN-capable, so the congested router would have dropped it.
 #[must_use]
-pub fn carry(packet: &mut [u8], outer: u8) -> bool {
+pub fn propagate(packet: &mut [u8], outer: u8) -> bool {
     let ipv4 = packet[0] >> 4 == 4;
     let shift = if ipv4 { 0 } else { V6_SHIFT };
     let inner = packet[1] >> shift & ECN;
@@ -98,7 +98,7 @@ mod tests {
     ];
 
     #[test]
-    fn every_cell_of_the_table_for_ipv4_with_its_checksum() {
+    fn ipv4_propagation_follows_rfc_6040_and_updates_the_checksum() {
         for (inner, row) in (0u8..).zip(EXPECTED) {
             for (outer, expected) in (0u8..).zip(row) {
                 let mut header = Ipv4Header::new(8, 64, ip_number::UDP, [10, 0, 0, 1], [192, 0, 2, 9])
@@ -107,7 +107,7 @@ mod tests {
                 header.ecn = inner.try_into().expect("two bits");
                 header.header_checksum = header.calc_header_checksum();
                 let mut packet = header.to_bytes().to_vec();
-                let kept = carry(&mut packet, outer | 0xb8);
+                let kept = propagate(&mut packet, outer | 0xb8);
                 let (now, _) = Ipv4Header::from_slice(&packet).expect("well formed");
                 assert_eq!(kept.then_some(now.ecn.value()), expected, "{inner} in {outer}");
                 assert_eq!(now.dscp, header.dscp);
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cell_of_the_table_for_ipv6() {
+    fn ipv6_propagation_follows_rfc_6040() {
         for (inner, row) in (0u8..).zip(EXPECTED) {
             for (outer, expected) in (0u8..).zip(row) {
                 let header = Ipv6Header {
@@ -126,7 +126,7 @@ mod tests {
                     ..Ipv6Header::default()
                 };
                 let mut packet = header.to_bytes().to_vec();
-                let kept = carry(&mut packet, outer);
+                let kept = propagate(&mut packet, outer);
                 let (now, _) = Ipv6Header::from_slice(&packet).expect("well formed");
                 assert_eq!(
                     kept.then_some(now.traffic_class & ECN),

@@ -11,7 +11,7 @@ use super::encapsulation::Encapsulation;
 use super::ethernet::CircuitEntry;
 use super::filter::FilterSet;
 use super::ipsec::{Channels, Mode, Rules};
-use super::lcp_echo::Magics;
+use super::lcp_echo::MagicNumbers;
 use super::mppe::Checkpoint;
 use super::protect::Protected;
 use super::rate::Limits;
@@ -104,7 +104,7 @@ pub struct SessionEntry {
     /// [`crate::table::NO_FILTERS`].
     pub filters: u16,
     /// The LCP magic numbers. Valid while `open` is set.
-    pub magics: Magics,
+    pub magics: MagicNumbers,
     /// Counters and send sequence number. Every update of a session carries the same `Arc`.
     pub shared: Arc<SessionShared>,
 }
@@ -120,8 +120,8 @@ pub enum TableUpdate {
     IpsecRules(Arc<Rules>),
     /// Replaces the set of available IPsec SAs and interfaces.
     IpsecChannels(Arc<Channels>),
-    /// Whether this node holds the MPPE keys of the group's sessions from now on. `true` begins a new term even if the node
-    /// held them before.
+    /// Whether this node holds the MPPE keys of the group's sessions from now on. `true` begins a new term
+    /// even if the node held them before.
     Anchor(Group, bool),
     /// Adds a tunnel, or updates a tunnel and keeps its sessions.
     Tunnel(TunnelEntry),

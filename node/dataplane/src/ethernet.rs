@@ -1,7 +1,7 @@
 //! Ethernet pseudowires (RFC 4719, RFC 8159): forwards frames between an L2TPv3 session and one VLAN or the
 //! whole port of a trunk.
 //!
-//! This is not a bridge. Frames are not filtered by address, and MAC addresses ([`Stations`]) are learned
+//! This is not a bridge. Frames are not filtered by address, and MAC addresses ([`MacTable`]) are learned
 //! only to announce them after a failover.
 
 mod circuits;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 use holdfast_protocol::v3::Cookie;
 
 pub use circuits::{Circuit, Circuits, StaticKey};
-pub use mac_table::{Mac, Stations};
+pub use mac_table::{Mac, MacTable};
 
 /// A VLAN ID from 1 to 4094.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -47,7 +47,7 @@ pub struct CircuitEntry {
     /// A second cookie that the peer may send.
     pub previous_cookie: Option<Cookie>,
     /// MAC addresses of the hosts behind the peer.
-    pub stations: Arc<Stations>,
+    pub stations: Arc<MacTable>,
 }
 
 impl Vlan {

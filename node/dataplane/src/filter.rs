@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use super::icmp::{self, MAX_ERROR};
-use super::ip::View;
+use super::ip::IpHeaderView;
 
 pub use flow::Flow;
 pub use rule::{Action, Direction, Rule};
@@ -33,14 +33,14 @@ pub const MAX_ANSWER: usize = MAX_ERROR;
 pub struct Filter {
     name: String,
     rules: Vec<Rule>,
-    answer: Answer,
+    answer: DenyReply,
     /// Preserved across configuration reloads.
-    counts: Arc<Counts>,
+    counts: Arc<FilterCounters>,
 }
 
 /// The reply to the sender of a denied packet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Answer {
+pub enum DenyReply {
     /// ICMP "administratively prohibited".
     #[default]
     Prohibited,
@@ -52,7 +52,7 @@ pub enum Answer {
 
 /// Packets that a filter has denied, on all shards since the process started.
 #[derive(Debug, Default)]
-pub struct Counts {
+pub struct FilterCounters {
     /// Denied upstream packets, whether answered or not.
     pub denied_up: AtomicU64,
     /// Denied downstream packets.
@@ -63,7 +63,7 @@ pub struct Counts {
 
 impl Filter {
     /// Creates a filter that continues the existing `counts`.
-    pub fn new(name: &str, rules: Vec<Rule>, answer: Answer, counts: Arc<Counts>) -> Self {
+    pub fn new(name: &str, rules: Vec<Rule>, answer: DenyReply, counts: Arc<FilterCounters>) -> Self {
         Self {
             name: name.to_owned(),
             rules,
@@ -84,11 +84,11 @@ impl Filter {
 
     /// Returns whether the filter redirects the HTTP requests that it denies.
     pub fn has_portal(&self) -> bool {
-        matches!(self.answer, Answer::Portal(_))
+        matches!(self.answer, DenyReply::Portal(_))
     }
 
     /// Returns the counters of denied packets.
-    pub fn counts(&self) -> &Arc<Counts> {
+    pub fn counts(&self) -> &Arc<FilterCounters> {
         &self.counts
     }
 
@@ -126,7 +126,7 @@ impl FilterSet {
     pub fn judge(
         &self,
         direction: Direction,
-        view: &View,
+        view: &IpHeaderView,
         packet: &[u8],
         packets: usize,
     ) -> Result<(), Denied<'_>> {
@@ -152,16 +152,18 @@ impl Denied<'_> {
     /// local address `own` (see [`icmp::error`]). A redirect comes from the packet's destination.
     pub fn answer(
         &self,
-        view: &View,
+        view: &IpHeaderView,
         packet: &[u8],
         own: Option<IpAddr>,
         out: &mut [u8; MAX_ANSWER],
     ) -> Option<usize> {
         let filter = self.0?;
         let segment = match &filter.answer {
-            Answer::Silence => return None,
-            Answer::Prohibited => None,
-            Answer::Portal(redirect) => portal::Segment::of(view, packet).map(|segment| (redirect, segment)),
+            DenyReply::Silence => return None,
+            DenyReply::Prohibited => None,
+            DenyReply::Portal(redirect) => {
+                portal::Segment::of(view, packet).map(|segment| (redirect, segment))
+            }
         };
         let Some((redirect, segment)) = segment else {
             return icmp::error(packet, view, icmp::Error::Prohibited, own, out);
@@ -182,13 +184,13 @@ mod tests {
     use super::*;
     use crate::samples::filters::{filter, udp};
 
-    fn judged(set: &FilterSet, direction: Direction, packet: &[u8]) -> bool {
-        let view = View::parse(packet).expect("well formed");
+    fn is_permitted(set: &FilterSet, direction: Direction, packet: &[u8]) -> bool {
+        let view = IpHeaderView::parse(packet).expect("well formed");
         set.judge(direction, &view, packet, 3).is_ok()
     }
 
     #[test]
-    fn the_first_rule_that_fits_decides_and_else_the_opposite_of_the_last() {
+    fn first_match_wins_and_default_is_the_opposite_of_the_last_rule() {
         let packet = udp([100, 64, 0, 9], [192, 0, 2, 1], 53);
         for (rules, passes) in [
             (&[][..], true),
@@ -209,42 +211,42 @@ mod tests {
                 false,
             ),
         ] {
-            let set = FilterSet::Filters(vec![filter(rules, Answer::Silence)]);
-            assert_eq!(judged(&set, Direction::In, &packet), passes, "{rules:?}");
+            let set = FilterSet::Filters(vec![filter(rules, DenyReply::Silence)]);
+            assert_eq!(is_permitted(&set, Direction::In, &packet), passes, "{rules:?}");
         }
     }
 
     #[test]
-    fn all_filters_must_let_it_and_the_first_that_does_not_counts() {
+    fn all_filters_must_permit_and_the_first_denial_is_counted() {
         let (dns, no_mail) = (
-            filter(&["permit both udp from any to any 53"], Answer::Silence),
-            filter(&["deny in udp from any to any 25"], Answer::Silence),
+            filter(&["permit both udp from any to any 53"], DenyReply::Silence),
+            filter(&["deny in udp from any to any 25"], DenyReply::Silence),
         );
         let set = FilterSet::Filters(vec![no_mail.clone(), dns.clone()]);
         let to = |port| udp([100, 64, 0, 9], [192, 0, 2, 1], port);
-        let passes = [53, 25, 80].map(|port| judged(&set, Direction::In, &to(port)));
+        let passes = [53, 25, 80].map(|port| is_permitted(&set, Direction::In, &to(port)));
         assert_eq!(passes, [true, false, false]);
-        assert!(!judged(&set, Direction::Out, &to(80)));
+        assert!(!is_permitted(&set, Direction::Out, &to(80)));
         let counts = |filter: &Filter| {
             let counts = filter.counts();
             (counts.denied_up.load(Relaxed), counts.denied_down.load(Relaxed))
         };
         assert_eq!((counts(&no_mail), counts(&dns)), ((3, 0), (3, 3)));
-        assert!(!judged(&FilterSet::Closed, Direction::In, &to(53)));
+        assert!(!is_permitted(&FilterSet::Closed, Direction::In, &to(53)));
     }
 
     #[test]
-    fn what_hides_its_ports_passes_no_filter_with_rules() {
+    fn packet_with_truncated_ports_is_denied() {
         let mut packet = udp([100, 64, 0, 9], [192, 0, 2, 1], 53);
         packet.truncate(22);
         packet[3] = 22;
-        let set = FilterSet::Filters(vec![filter(&["deny in tcp from any to any"], Answer::Silence)]);
-        assert!(!judged(&set, Direction::In, &packet));
+        let set = FilterSet::Filters(vec![filter(&["deny in tcp from any to any"], DenyReply::Silence)]);
+        assert!(!is_permitted(&set, Direction::In, &packet));
     }
 
     #[test]
-    fn what_may_not_be_sent_is_answered_as_configured() {
-        let redirect = Answer::Portal(portal::Redirect::new("http://192.0.2.80/"));
+    fn denied_upstream_packet_gets_the_configured_reply() {
+        let redirect = DenyReply::Portal(portal::Redirect::new("http://192.0.2.80/"));
         let mut connect = Vec::new();
         PacketBuilder::ipv4([100, 64, 0, 9], [192, 0, 2, 1], 64)
             .tcp(4000, 80, 1, 1000)
@@ -252,16 +254,16 @@ mod tests {
             .write(&mut connect, &[])
             .expect("a vector takes it");
         let datagram = udp([100, 64, 0, 9], [192, 0, 2, 1], 80);
-        let protocol = |answer: &Answer, packet: &[u8]| {
+        let protocol = |answer: &DenyReply, packet: &[u8]| {
             let set = FilterSet::Filters(vec![filter(&["deny in ip from any to any"], answer.clone())]);
-            let view = View::parse(packet).expect("well formed");
+            let view = IpHeaderView::parse(packet).expect("well formed");
             let denied = set
                 .judge(Direction::In, &view, packet, 1)
                 .expect_err("it is denied");
             let mut out = [0; MAX_ANSWER];
             let own = IpAddr::from([100, 64, 0, 1]);
             let length = denied.answer(&view, packet, Some(own), &mut out)?;
-            let answer = View::parse(&out[..length]).expect("well formed");
+            let answer = IpHeaderView::parse(&out[..length]).expect("well formed");
             let from = if answer.protocol == 1 {
                 own
             } else {
@@ -273,14 +275,14 @@ mod tests {
             Some(answer.protocol)
         };
         for (answer, expected) in [
-            (Answer::Silence, [None, None]),
-            (Answer::Prohibited, [Some(1), Some(1)]),
+            (DenyReply::Silence, [None, None]),
+            (DenyReply::Prohibited, [Some(1), Some(1)]),
             (redirect, [Some(6), Some(1)]),
         ] {
             let answered = [&connect, &datagram].map(|packet| protocol(&answer, packet));
             assert_eq!(answered, expected, "{answer:?}");
         }
-        let view = View::parse(&datagram).expect("well formed");
+        let view = IpHeaderView::parse(&datagram).expect("well formed");
         let closed = FilterSet::Closed
             .judge(Direction::In, &view, &datagram, 1)
             .expect_err("closed");

@@ -124,7 +124,7 @@ mod tests {
         out
     }
 
-    fn cut(packet: &[u8], mtu: u16) -> Vec<Vec<u8>> {
+    fn fragment_all(packet: &[u8], mtu: u16) -> Vec<Vec<u8>> {
         let header = usize::from(packet[0] & 0xf) * 4;
         let mut fragments = Fragments::new(packet, header, mtu).expect("a sane MTU");
         let mut out = vec![0; usize::from(mtu)];
@@ -132,7 +132,7 @@ mod tests {
     }
 
     /// Reassembles the fragments, parsing them with etherparse.
-    fn join(fragments: &[Vec<u8>]) -> (u16, Vec<u8>, bool) {
+    fn reassemble(fragments: &[Vec<u8>]) -> (u16, Vec<u8>, bool) {
         let mut payload = Vec::new();
         let first = Ipv4HeaderSlice::from_slice(&fragments[0])
             .expect("well formed")
@@ -161,33 +161,33 @@ mod tests {
     #[test]
     fn s_101_1500_octets_become_two_packets_of_at_most_1400() {
         let whole = packet(&[], 1480, 0, false);
-        let fragments = cut(&whole, 1400);
+        let fragments = fragment_all(&whole, 1400);
         assert_eq!(fragments.iter().map(Vec::len).collect::<Vec<_>>(), [1396, 124]);
-        assert_eq!(join(&fragments), (0, whole[20..].to_vec(), false));
+        assert_eq!(reassemble(&fragments), (0, whole[20..].to_vec(), false));
     }
 
     #[test]
-    fn a_fragment_is_cut_again() {
+    fn a_fragment_can_be_fragmented_again() {
         let whole = packet(&[], 1480, 185, true);
-        let fragments = cut(&whole, 576);
-        assert_eq!(join(&fragments), (185, whole[20..].to_vec(), true));
+        let fragments = fragment_all(&whole, 576);
+        assert_eq!(reassemble(&fragments), (185, whole[20..].to_vec(), true));
     }
 
     #[test]
     fn only_options_with_the_copied_bit_go_into_later_fragments() {
         // NOP, Record Route (7, not copied, 7 octets), Stream Id (0x88, copied, 4 octets).
         let whole = packet(&[1, 7, 7, 4, 0, 0, 0, 0, 0x88, 4, 1, 2], 200, 0, false);
-        let fragments = cut(&whole, 120);
+        let fragments = fragment_all(&whole, 120);
         assert_eq!(&fragments[0][20..32], &whole[20..32]);
         assert_eq!(
             (fragments[1][0], &fragments[1][20..24]),
             (0x46, &[0x88, 4, 1, 2][..])
         );
-        assert_eq!(join(&fragments), (0, whole[32..].to_vec(), false));
+        assert_eq!(reassemble(&fragments), (0, whole[32..].to_vec(), false));
     }
 
     #[test]
-    fn no_room_for_eight_octets() {
+    fn mtu_below_header_plus_eight_bytes_is_rejected() {
         let whole = packet(&[], 100, 0, false);
         assert!(Fragments::new(&whole, 20, 27).is_none());
         assert!(Fragments::new(&whole, 20, 28).is_some());
@@ -195,12 +195,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_pieces_fit_and_make_the_whole(payload in 1usize..3000, mtu in 68u16..1500, words in 0usize..11,
+        fn fragments_fit_the_mtu_and_reassemble_to_the_original(payload in 1usize..3000, mtu in 68u16..1500, words in 0usize..11,
                                              octets in prop::collection::vec(any::<u8>(), 40)) {
             let whole = packet(&octets[..words.min(10) * 4], payload, 0, false);
-            let fragments = cut(&whole, mtu);
+            let fragments = fragment_all(&whole, mtu);
             prop_assert!(fragments.iter().all(|fragment| fragment.len() <= usize::from(mtu)));
-            let (_, joined, more) = join(&fragments);
+            let (_, joined, more) = reassemble(&fragments);
             prop_assert_eq!(&joined, &whole[20 + words.min(10) * 4..]);
             prop_assert!(!more);
         }

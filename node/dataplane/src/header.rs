@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn every_form_of_a_data_header() {
+    fn parses_every_data_header_variant() {
         let cases: [(&[u8], Result<Header, DropReason>); 5] = [
             (&[0x00, 0x02, 1, 2, 3, 4, 0xff], data(0x0102, 0x0304, None, 6..7)),
             (
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn s_4_length_beyond_the_end_or_inside_the_header_drops_and_a_tail_is_ignored() {
+    fn s_4_invalid_length_is_dropped_and_trailing_bytes_are_ignored() {
         let control = |length: u8| parse(&[0xc8, 2, 0, length, 0, 1, 0, 0, 0, 0, 0, 0, 0xaa]);
         assert_eq!(control(14), Err(DropReason::Length));
         assert_eq!(control(11), Err(DropReason::Length));
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn s_98_nr_of_data_is_not_looked_at() {
+    fn s_98_nr_in_data_messages_is_ignored() {
         assert_eq!(
             parse(&[0x08, 2, 0, 1, 0, 2, 0, 7, 0xde, 0xad, 1]),
             data(1, 2, Some(7), 10..11)
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn what_we_write_reads_back() {
+    fn written_data_header_round_trips() {
         for ns in [None, Some(0xfffe)] {
             let mut buffer = [0xee; 20];
             let at = write_data(&mut buffer, 16, 0x0102, 0x0304, ns);
@@ -345,7 +345,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn never_panics_and_stays_inside(datagram in prop::collection::vec(any::<u8>(), 0..64)) {
+        fn parser_never_panics_and_returns_offsets_in_bounds(datagram in prop::collection::vec(any::<u8>(), 0..64)) {
             match parse(&datagram) {
                 Ok(Header::Control { end, .. }) => prop_assert!((12..=datagram.len()).contains(&end)),
                 Ok(Header::Data { frame, .. }) => {

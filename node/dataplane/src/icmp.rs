@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::checksum;
-use super::ip::{self, ICMP, ICMPV6, IPV4_HEADER, IPV6_HEADER, View};
+use super::ip::{self, ICMP, ICMPV6, IPV4_HEADER, IPV6_HEADER, IpHeaderView};
 
 const ECHO_REPLY: u8 = 0;
 const UNREACHABLE: u8 = 3;
@@ -74,7 +74,7 @@ impl Error {
 }
 
 /// Whether `packet` is an unfragmented Echo-Request to `own`.
-pub fn is_echo_request(packet: &[u8], view: &View, own: Ipv4Addr) -> bool {
+pub fn is_echo_request(packet: &[u8], view: &IpHeaderView, own: Ipv4Addr) -> bool {
     let whole = view.source.is_ipv4() && ip::fragment_word(packet) == (false, 0);
     whole
         && view.destination == IpAddr::V4(own)
@@ -85,7 +85,7 @@ pub fn is_echo_request(packet: &[u8], view: &View, own: Ipv4Addr) -> bool {
 
 /// Converts an Echo-Request ([`is_echo_request`]) into its reply, in place. Clears DF and resets the TTL, as
 /// for any locally generated packet.
-pub fn answer_echo(packet: &mut [u8], view: &View) {
+pub fn answer_echo(packet: &mut [u8], view: &IpHeaderView) {
     let (header, message) = packet.split_at_mut(view.header);
     let (source, destination) = header[12..20].split_at_mut(4);
     source.swap_with_slice(destination);
@@ -105,7 +105,7 @@ pub fn answer_echo(packet: &mut [u8], view: &View) {
 
 /// Returns whether an ICMP error may be sent about `packet`. That is forbidden for ICMP errors, non-initial
 /// fragments, and packets with a non-unicast source or destination (RFC 1812 §4.3.2.7, RFC 4443 §2.4 (e)).
-pub fn may_be_told(packet: &[u8], view: &View, error: Error) -> bool {
+pub fn may_send_error(packet: &[u8], view: &IpHeaderView, error: Error) -> bool {
     match (view.source, view.destination) {
         (IpAddr::V4(source), IpAddr::V4(destination)) => {
             let one_host = |address: Ipv4Addr| {
@@ -130,7 +130,7 @@ pub fn may_be_told(packet: &[u8], view: &View, error: Error) -> bool {
 }
 
 /// Returns whether a packet is an ICMP or ICMPv6 Redirect (RFC 792, RFC 4861 §4.5).
-pub fn is_redirect(packet: &[u8], view: &View) -> bool {
+pub fn is_redirect(packet: &[u8], view: &IpHeaderView) -> bool {
     let kind = match view.protocol {
         ICMP => REDIRECT,
         ICMPV6 => V6_REDIRECT,
@@ -141,7 +141,7 @@ pub fn is_redirect(packet: &[u8], view: &View) -> bool {
 
 /// Returns whether the packet is an ICMPv6 error or Redirect, skipping extension headers. A message truncated
 /// before its type is treated as an error.
-fn is_error_v6(packet: &[u8], view: &View) -> bool {
+fn is_error_v6(packet: &[u8], view: &IpHeaderView) -> bool {
     ip::upper_layer(packet, view).is_some_and(|(protocol, at)| {
         let kind = packet.get(at).copied().unwrap_or_default();
         protocol == ICMPV6 && (kind < V6_FIRST_INFORMATIONAL || kind == V6_REDIRECT)
@@ -155,12 +155,12 @@ fn is_error_v6(packet: &[u8], view: &View) -> bool {
 /// incoming packets that have one of its own addresses as source.
 pub fn error(
     packet: &[u8],
-    view: &View,
+    view: &IpHeaderView,
     error: Error,
     from: Option<IpAddr>,
     out: &mut [u8; MAX_ERROR],
 ) -> Option<usize> {
-    if !may_be_told(packet, view, error) {
+    if !may_send_error(packet, view, error) {
         return None;
     }
     if let (IpAddr::V6(source), IpAddr::V6(destination)) = (view.source, view.destination) {
@@ -194,7 +194,7 @@ pub fn error(
 
 fn error_v6(
     packet: &[u8],
-    view: &View,
+    view: &IpHeaderView,
     (from, to): (Ipv6Addr, Ipv6Addr),
     error: Error,
     out: &mut [u8; MAX_ERROR],
@@ -250,7 +250,7 @@ mod tests {
                 .icmpv4_echo_request(7, 9)
                 .write(&mut packet, &vec![0x5a; payload])
                 .expect("a vector takes it");
-            let view = View::parse(&packet).expect("well formed");
+            let view = IpHeaderView::parse(&packet).expect("well formed");
             assert!(is_echo_request(&packet, &view, OWN));
             answer_echo(&mut packet, &view);
             let (icmp, source, destination) = icmp_of(&packet);
@@ -263,13 +263,14 @@ mod tests {
     }
 
     #[test]
-    fn other_packets_are_no_echo_request() {
+    fn other_packets_are_not_treated_as_echo_requests() {
         let mut packet = Vec::new();
         PacketBuilder::ipv4([10, 0, 0, 1], OWN.octets(), 3)
             .icmpv4_echo_request(7, 9)
             .write(&mut packet, &[1])
             .expect("a vector takes it");
-        let is = |packet: &[u8]| is_echo_request(packet, &View::parse(packet).expect("well formed"), OWN);
+        let is =
+            |packet: &[u8]| is_echo_request(packet, &IpHeaderView::parse(packet).expect("well formed"), OWN);
         assert!(is(&packet));
         for (at, value) in [(20, 0), (9, 17), (19, 8), (6, 0x20)] {
             let mut other = packet.clone();
@@ -285,7 +286,7 @@ mod tests {
             .udp(5, 6)
             .write(&mut packet, &[0x11; 1472])
             .expect("a vector takes it");
-        let view = View::parse(&packet).expect("well formed");
+        let view = IpHeaderView::parse(&packet).expect("well formed");
         let mut out = [0; MAX_ERROR];
         let length = error(&packet, &view, Error::TooBig(1400), None, &mut out).expect("it may be answered");
         let (icmp, source, destination) = icmp_of(&out[..length]);
@@ -299,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn s_101_packet_too_big_of_ipv6() {
+    fn s_101_ipv6_packet_too_big_reports_an_mtu_of_at_least_1280() {
         let (far, near) = ([0x20; 16], [0x2a; 16]);
         for (mtu, told) in [(1400, 1400), (1000, 1280)] {
             let mut packet = Vec::new();
@@ -307,7 +308,7 @@ mod tests {
                 .udp(5, 6)
                 .write(&mut packet, &[0x11; 1450])
                 .expect("a vector takes it");
-            let view = View::parse(&packet).expect("well formed");
+            let view = IpHeaderView::parse(&packet).expect("well formed");
             let mut out = [0; MAX_ERROR];
             let length =
                 error(&packet, &view, Error::TooBig(mtu), None, &mut out).expect("it may be answered");
@@ -329,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_comes_from_an_address_of_ours_if_there_is_one_of_the_family() {
+    fn error_source_is_the_local_address_if_its_family_matches() {
         let (near, far) = ([10, 0, 0, 1], [192, 0, 2, 1]);
         let (near6, far6) = ([0x2a; 16], [0x20; 16]);
         let (mut packet, mut packet6) = (Vec::new(), Vec::new());
@@ -339,9 +340,9 @@ mod tests {
         builder.write(&mut packet6, &[1]).expect("a vector takes it");
         let told = |packet: &[u8], kind: Error, from: Option<IpAddr>| {
             let mut out = [0; MAX_ERROR];
-            let view = View::parse(packet).expect("well formed");
+            let view = IpHeaderView::parse(packet).expect("well formed");
             let length = error(packet, &view, kind, from, &mut out)?;
-            let told = View::parse(&out[..length]).expect("well formed");
+            let told = IpHeaderView::parse(&out[..length]).expect("well formed");
             assert_eq!(told.destination, view.source);
             Some((told.source, out[told.header], out[told.header + 1]))
         };
@@ -362,14 +363,14 @@ mod tests {
     }
 
     #[test]
-    fn an_icmpv6_error_is_one_behind_other_headers_too_and_a_group_hears_of_sizes_alone() {
+    fn icmpv6_error_rules_cover_extension_headers_and_multicast() {
         let to = |group: bool, next: u8, rest: &[u8]| {
             let mut packet = vec![0x60, 0, 0, 0, 0, rest.len() as u8, next, 64];
             packet.extend_from_slice(&[0x20; 16]);
             packet.extend_from_slice(&if group { [0xff; 16] } else { [0x2a; 16] });
             packet.extend_from_slice(rest);
-            let view = View::parse(&packet).expect("well formed");
-            [Error::Unreachable, Error::TooBig(1400)].map(|error| may_be_told(&packet, &view, error))
+            let view = IpHeaderView::parse(&packet).expect("well formed");
+            [Error::Unreachable, Error::TooBig(1400)].map(|error| may_send_error(&packet, &view, error))
         };
         let (options, error, ping) = ([58, 0, 1, 4, 0, 0, 0, 0], [1, 4, 0, 0], [128, 0, 0, 0]);
         let fragment = |offset: u8| [58, 0, 0, offset, 0, 0, 0, 1];
@@ -411,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn no_error_about_an_icmpv6_error_or_from_no_one_host() {
+    fn no_error_about_an_icmpv6_error_or_an_unroutable_source() {
         let packet = |source: [u8; 16], kind: u8| {
             let mut packet = Vec::new();
             PacketBuilder::ipv6(source, [0x2a; 16], 60)
@@ -421,8 +422,8 @@ mod tests {
             packet
         };
         let answered = |packet: &[u8]| {
-            let view = View::parse(packet).expect("well formed");
-            may_be_told(packet, &view, Error::TooBig(1400))
+            let view = IpHeaderView::parse(packet).expect("well formed");
+            may_send_error(packet, &view, Error::TooBig(1400))
         };
         assert!(answered(&packet([0x20; 16], 128)));
         let link_local = *[&[0xfe, 0x80][..], &[0; 13], &[1]]
@@ -442,15 +443,15 @@ mod tests {
     }
 
     #[test]
-    fn no_error_about_errors_later_fragments_and_groups() {
+    fn no_error_about_errors_later_fragments_or_multicast() {
         let mut packet = Vec::new();
         PacketBuilder::ipv4([192, 0, 2, 1], [10, 0, 0, 1], 60)
             .icmpv4_echo_request(1, 1)
             .write(&mut packet, &[0; 1472])
             .expect("a vector takes it");
         let answered = |packet: &[u8]| {
-            let view = View::parse(packet).expect("well formed");
-            may_be_told(packet, &view, Error::TooBig(1400))
+            let view = IpHeaderView::parse(packet).expect("well formed");
+            may_send_error(packet, &view, Error::TooBig(1400))
         };
         assert!(answered(&packet));
         for (at, value) in [(20, 3), (7, 1), (16, 224), (12, 0), (12, 127), (12, 255)] {

@@ -27,7 +27,7 @@ const DSCP: u8 = 0xfc;
 
 /// The IP header fields that forwarding needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct View {
+pub struct IpHeaderView {
     /// Source address.
     pub source: IpAddr,
     /// Destination address.
@@ -46,12 +46,12 @@ pub struct View {
     pub dscp_bits: u8,
 }
 
-impl View {
+impl IpHeaderView {
     /// Parses the header of `packet`.
     ///
     /// # Errors
     /// [`DropReason::MalformedIp`] if the lengths are inconsistent or the version is neither 4 nor 6.
-    pub fn parse(packet: &[u8]) -> Result<View, DropReason> {
+    pub fn parse(packet: &[u8]) -> Result<IpHeaderView, DropReason> {
         match packet.first().map(|octet| octet >> 4) {
             Some(4) => parse_v4(packet),
             Some(6) => parse_v6(packet),
@@ -79,7 +79,7 @@ impl View {
     }
 }
 
-fn parse_v4(packet: &[u8]) -> Option<View> {
+fn parse_v4(packet: &[u8]) -> Option<IpHeaderView> {
     let fixed: &[u8; IPV4_HEADER] = packet.first_chunk()?;
     let header = usize::from(fixed[0] & 0x0f) * 4;
     let length = usize::from(u16::from_be_bytes([fixed[2], fixed[3]]));
@@ -87,7 +87,7 @@ fn parse_v4(packet: &[u8]) -> Option<View> {
         return None;
     }
     let fragment = u16::from_be_bytes([fixed[6], fixed[7]]);
-    Some(View {
+    Some(IpHeaderView {
         source: Ipv4Addr::new(fixed[12], fixed[13], fixed[14], fixed[15]).into(),
         destination: Ipv4Addr::new(fixed[16], fixed[17], fixed[18], fixed[19]).into(),
         protocol: fixed[9],
@@ -99,7 +99,7 @@ fn parse_v4(packet: &[u8]) -> Option<View> {
     })
 }
 
-fn parse_v6(packet: &[u8]) -> Option<View> {
+fn parse_v6(packet: &[u8]) -> Option<IpHeaderView> {
     let fixed: &[u8; IPV6_HEADER] = packet.first_chunk()?;
     let length = IPV6_HEADER + usize::from(u16::from_be_bytes([fixed[4], fixed[5]]));
     if length > packet.len() {
@@ -110,7 +110,7 @@ fn parse_v6(packet: &[u8]) -> Option<View> {
             <[u8; 16]>::try_from(fixed.get(at..at + 16)?).ok()?,
         ))
     };
-    Some(View {
+    Some(IpHeaderView {
         source: address(8)?.into(),
         destination: address(24)?.into(),
         protocol: fixed[6],
@@ -133,7 +133,7 @@ const DESTINATION_OPTIONS: u8 = 60;
 
 /// Returns the upper-layer protocol of an IPv6 packet and its offset, skipping extension headers
 /// (RFC 8200 §4). Returns `None` for a non-initial fragment, a truncated packet or too many headers.
-pub fn upper_layer(packet: &[u8], view: &View) -> Option<(u8, usize)> {
+pub fn upper_layer(packet: &[u8], view: &IpHeaderView) -> Option<(u8, usize)> {
     let (mut next, mut at) = (view.protocol, view.header);
     for _ in 0..EXTENSIONS_MAX {
         let length = match next {
@@ -183,7 +183,7 @@ mod tests {
     use etherparse::{IpFragOffset, Ipv4Options, PacketBuilder, ip_number};
 
     #[test]
-    fn an_ipv4_header_as_etherparse_writes_it() {
+    fn parses_an_ipv4_header_built_by_etherparse() {
         let mut header = etherparse::Ipv4Header::new(12, 64, ip_number::UDP, [10, 0, 0, 1], [10, 0, 0, 2])
             .expect("a short packet");
         header.dscp = 46u8.try_into().expect("six bits");
@@ -194,7 +194,7 @@ mod tests {
         let mut packet = Vec::new();
         header.write(&mut packet).expect("a vector takes it");
         packet.extend_from_slice(&[0x06, 0xa5, 0x30, 0x39, 0, 12, 0, 0, 1, 2, 3, 4, 0xee]);
-        let view = View::parse(&packet).expect("well formed");
+        let view = IpHeaderView::parse(&packet).expect("well formed");
         assert_eq!(view.source, IpAddr::from([10, 0, 0, 1]));
         assert_eq!(view.destination, IpAddr::from([10, 0, 0, 2]));
         assert_eq!((view.header, view.length, view.dscp_bits), (24, 36, 46 << 2));
@@ -207,7 +207,7 @@ mod tests {
         let mut fragment = Vec::new();
         header.write(&mut fragment).expect("a vector takes it");
         fragment.extend_from_slice(&[0; 12]);
-        let view = View::parse(&fragment).expect("well formed");
+        let view = IpHeaderView::parse(&fragment).expect("well formed");
         assert_eq!(
             (view.later_fragment, view.udp_destination(&fragment)),
             (true, None)
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ipv6_header_as_etherparse_writes_it() {
+    fn parses_an_ipv6_header_built_by_etherparse() {
         let mut packet = Vec::new();
         PacketBuilder::ipv6([0x20; 16], [0xfe; 16], 64)
             .udp(1701, 53)
@@ -224,7 +224,7 @@ mod tests {
             .expect("a vector takes it");
         packet[0] |= 0x0b; // traffic class 0xb8: EF
         packet[1] |= 0x80;
-        let view = View::parse(&packet).expect("well formed");
+        let view = IpHeaderView::parse(&packet).expect("well formed");
         assert_eq!(
             (view.source, view.destination),
             (IpAddr::from([0x20; 16]), IpAddr::from([0xfe; 16]))
@@ -234,18 +234,18 @@ mod tests {
     }
 
     #[test]
-    fn lengths_that_do_not_fit_are_malformed() {
+    fn inconsistent_lengths_are_malformed() {
         let mut v4 = [0u8; 20];
         for (first, length) in [(0x44, 20u16), (0x46, 20), (0x45, 21), (0x45, 19), (0x55, 20)] {
             v4[0] = first;
             v4[2..4].copy_from_slice(&length.to_be_bytes());
-            assert_eq!(View::parse(&v4), Err(DropReason::MalformedIp));
+            assert_eq!(IpHeaderView::parse(&v4), Err(DropReason::MalformedIp));
         }
         let mut v6 = [0u8; 40];
         v6[0] = 0x60;
-        assert!(View::parse(&v6).is_ok());
+        assert!(IpHeaderView::parse(&v6).is_ok());
         v6[5] = 1;
-        assert_eq!(View::parse(&v6), Err(DropReason::MalformedIp));
-        assert_eq!(View::parse(&[]), Err(DropReason::MalformedIp));
+        assert_eq!(IpHeaderView::parse(&v6), Err(DropReason::MalformedIp));
+        assert_eq!(IpHeaderView::parse(&[]), Err(DropReason::MalformedIp));
     }
 }

@@ -1,12 +1,14 @@
-//! Keeps the datagrams of a tunnel that requires IPsec (RFC 3193) from being accepted or sent in clear text. The kernel
-//! encrypts; this module only decides whether a datagram came through IPsec, and how one must leave.
+//! Keeps the datagrams of a tunnel that requires IPsec (RFC 3193) from being accepted or sent in clear text.
+//! The kernel encrypts; this module only decides whether a datagram came through IPsec, and how one must
+//! leave.
 //!
-//! * In transport mode, each security association (SA) has its own packet mark. The kernel sets the mark on what it has
-//!   decrypted, and selects the SA for an outgoing datagram by it.
+//! * In transport mode, each security association (SA) has its own packet mark. The kernel sets the mark on
+//!   what it has decrypted, and selects the SA for an outgoing datagram by it.
 //! * In routed mode, a datagram must arrive and leave on an IPsec interface.
 //!
-//! Clients behind one NAT usually all send from port 1701. The rest of the daemon therefore sees such a client under the
-//! NAT's port for its ESP packets, which is unique, and this module translates between the two ports.
+//! Clients behind one NAT usually all send from port 1701. The rest of the daemon therefore sees such a
+//! client under the NAT's port for its ESP packets, which is unique, and this module translates between the
+//! two ports.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
@@ -217,7 +219,8 @@ impl Ipsec {
     /// Returns the sender's address as the rest of the daemon sees it, and the channel on which the datagram
     /// arrived. `mark` and `interface` come from the kernel.
     pub fn arrival(&self, from: SocketAddr, to: IpAddr, mark: u32, interface: u32) -> (SocketAddr, Via) {
-        // The kernel's policies of transport mode cover only UDP, so an answer over IP protocol 115 would be clear text.
+        // The kernel's policies of transport mode cover only UDP, so an answer over IP protocol 115 would be
+        // clear text.
         let sa = self
             .channels
             .marked(mark, from.ip())

@@ -14,7 +14,7 @@ use std::net::Ipv6Addr;
 
 use super::checksum;
 use super::icmp::ICMP_HEADER;
-use super::ip::{ICMPV6, IPV6_HEADER, View};
+use super::ip::{ICMPV6, IPV6_HEADER, IpHeaderView};
 
 const ECHO_REQUEST: u8 = 128;
 const ECHO_REPLY: u8 = 129;
@@ -32,7 +32,13 @@ const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
 const ALL_ROUTERS: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 2);
 
 /// Returns whether a subscriber's packet is a ping or Neighbour Solicitation for the gateway address `own`.
-pub fn is_asked(view: &View, source: Ipv6Addr, to: Ipv6Addr, packet: &[u8], own: Ipv6Addr) -> bool {
+pub fn should_answer(
+    view: &IpHeaderView,
+    source: Ipv6Addr,
+    to: Ipv6Addr,
+    packet: &[u8],
+    own: Ipv6Addr,
+) -> bool {
     let Some(message) = packet.get(view.header..view.length) else {
         return false;
     };
@@ -55,11 +61,11 @@ fn solicited_node(address: Ipv6Addr) -> Ipv6Addr {
     group.into()
 }
 
-/// Converts a request that [`is_asked`] accepted into its reply, in place, and returns the length. Returns
+/// Converts a request that [`should_answer`] accepted into its reply, in place, and returns the length. Returns
 /// `None` if the checksum is wrong.
-pub fn answer(packet: &mut [u8], view: &View, own: Ipv6Addr) -> Option<usize> {
+pub fn answer(packet: &mut [u8], view: &IpHeaderView, own: Ipv6Addr) -> Option<usize> {
     let (header, message) = packet[..view.length].split_at_mut(IPV6_HEADER);
-    if checksum::add(pseudo(header, message), checksum::sum(message)) != 0xffff {
+    if checksum::add(pseudo_header_sum(header, message), checksum::sum(message)) != 0xffff {
         return None;
     }
     let asker = Ipv6Addr::from(u128::from_be_bytes(*header[8..].first_chunk()?));
@@ -80,12 +86,12 @@ pub fn answer(packet: &mut [u8], view: &View, own: Ipv6Addr) -> Option<usize> {
     header[8..24].copy_from_slice(&own.octets());
     header[24..40].copy_from_slice(&to.octets());
     message[2..4].fill(0);
-    let checksum = !(checksum::add(pseudo(header, message), checksum::sum(message)) as u16);
+    let checksum = !(checksum::add(pseudo_header_sum(header, message), checksum::sum(message)) as u16);
     message[2..4].copy_from_slice(&checksum.to_be_bytes());
     Some(IPV6_HEADER + message.len())
 }
 
-fn pseudo(header: &[u8], message: &[u8]) -> u32 {
+fn pseudo_header_sum(header: &[u8], message: &[u8]) -> u32 {
     checksum::pseudo_header(&header[8..IPV6_HEADER], ICMPV6, message.len())
 }
 
@@ -105,12 +111,12 @@ mod tests {
     /// The fields of a reply: source, destination, hop limit, type, header bytes 4 to 8, and payload.
     type Answer = (Ipv6Addr, Ipv6Addr, u8, u8, [u8; 4], Vec<u8>);
 
-    fn ask(packet: &[u8]) -> Option<Answer> {
-        let view = View::parse(packet).expect("well formed");
+    fn reply_to(packet: &[u8]) -> Option<Answer> {
+        let view = IpHeaderView::parse(packet).expect("well formed");
         let (IpAddr::V6(source), IpAddr::V6(to)) = (view.source, view.destination) else {
             panic!("not IPv6")
         };
-        if !is_asked(&view, source, to, packet, OWN) {
+        if !should_answer(&view, source, to, packet, OWN) {
             return None;
         }
         let mut packet = packet.to_vec();
@@ -119,7 +125,7 @@ mod tests {
         let Some(TransportSlice::Icmpv6(icmp)) = sliced.transport else {
             panic!("not ICMPv6")
         };
-        let view = View::parse(&packet[..length]).expect("well formed");
+        let view = IpHeaderView::parse(&packet[..length]).expect("well formed");
         let (IpAddr::V6(from), IpAddr::V6(to)) = (view.source, view.destination) else {
             panic!("not IPv6")
         };
@@ -153,17 +159,17 @@ mod tests {
     }
 
     #[test]
-    fn pings_from_either_address_are_answered_from_our_own() {
+    fn pings_are_answered_from_the_gateway_address() {
         let answer = |to| Some((OWN, to, 255, 129, [0, 7, 0, 9], b"data".to_vec()));
         for source in [LINK_LOCAL, GLOBAL] {
             for to in [OWN, ALL_NODES, ALL_ROUTERS] {
-                assert_eq!(ask(&ping(source, to)), answer(source), "{source} {to}");
+                assert_eq!(reply_to(&ping(source, to)), answer(source), "{source} {to}");
             }
         }
     }
 
     #[test]
-    fn solicitations_are_answered_to_the_asker_and_who_has_no_address_yet_to_all() {
+    fn solicitation_is_answered_by_unicast_or_for_dad_to_all_nodes() {
         let answer = |to, flags| Some((OWN, to, 255, 136, [flags, 0, 0, 0], OWN.octets().to_vec()));
         for (source, to, expected) in [
             (LINK_LOCAL, OWN, answer(LINK_LOCAL, 0xc0)),
@@ -171,13 +177,13 @@ mod tests {
             (LINK_LOCAL, OWN_GROUP, answer(LINK_LOCAL, 0xc0)),
             (Ipv6Addr::UNSPECIFIED, OWN_GROUP, answer(ALL_NODES, 0x80)),
         ] {
-            let said = ask(&solicitation(source, to, OWN, 255));
+            let said = reply_to(&solicitation(source, to, OWN, 255));
             assert_eq!(said, expected, "{source} {to}");
         }
     }
 
     #[test]
-    fn what_is_not_for_us_or_makes_no_sense_has_no_answer() {
+    fn invalid_requests_and_other_targets_get_no_reply() {
         let other = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 2);
         let mut damaged = ping(LINK_LOCAL, OWN);
         damaged[50] ^= 1;
@@ -199,7 +205,7 @@ mod tests {
             ("too short", short),
             ("another code", code),
         ] {
-            assert_eq!(ask(&packet), None, "{what}");
+            assert_eq!(reply_to(&packet), None, "{what}");
         }
     }
 }

@@ -27,7 +27,7 @@ const MAGIC: std::ops::Range<usize> = 4..HEADER;
 
 /// The LCP magic numbers of an open link. 0 means that none was negotiated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Magics {
+pub struct MagicNumbers {
     /// The local magic number.
     pub local: u32,
     /// The peer's magic number.
@@ -36,7 +36,7 @@ pub struct Magics {
 
 /// Returns the length, without padding, of the Echo-Request in `packet`. Returns `None` unless it is a valid
 /// request with the peer's magic number and its reply fits into `mtu` bytes.
-pub fn request(packet: &[u8], magics: Magics, mtu: u16) -> Option<usize> {
+pub fn parse_request(packet: &[u8], magics: MagicNumbers, mtu: u16) -> Option<usize> {
     let [code, _, high, low, magic @ ..] = *packet.first_chunk::<HEADER>()?;
     let length = usize::from(u16::from_be_bytes([high, low]));
     let fits = (HEADER..=packet.len().min(mtu.into())).contains(&length);
@@ -45,8 +45,8 @@ pub fn request(packet: &[u8], magics: Magics, mtu: u16) -> Option<usize> {
     (code == ECHO_REQUEST && fits && magic == magics.peer && !looped).then_some(length)
 }
 
-/// Converts an Echo-Request that [`request`] accepted into its reply, in place.
-pub fn answer(packet: &mut [u8], magics: Magics) {
+/// Converts an Echo-Request that [`parse_request`] accepted into its reply, in place.
+pub fn answer(packet: &mut [u8], magics: MagicNumbers) {
     packet[0] = ECHO_REPLY;
     packet[MAGIC].copy_from_slice(&magics.local.to_be_bytes());
 }
@@ -55,7 +55,7 @@ pub fn answer(packet: &mut [u8], magics: Magics) {
 mod tests {
     use super::*;
 
-    const MAGICS: Magics = Magics { local: 7, peer: 9 };
+    const MAGICS: MagicNumbers = MagicNumbers { local: 7, peer: 9 };
 
     fn echo(code: u8, magic: u32, length: u8) -> Vec<u8> {
         [&[code, 3, 0, length][..], &magic.to_be_bytes(), b"data"].concat()
@@ -64,14 +64,14 @@ mod tests {
     #[test]
     fn the_reply_has_our_magic_number_and_the_same_data() {
         let mut packet = echo(ECHO_REQUEST, 9, 12);
-        assert_eq!(request(&packet, MAGICS, 1400), Some(12));
+        assert_eq!(parse_request(&packet, MAGICS, 1400), Some(12));
         answer(&mut packet, MAGICS);
         assert_eq!(packet, echo(ECHO_REPLY, 7, 12));
     }
 
     #[test]
-    fn what_is_not_certain_is_left_to_the_actor() {
-        let none = Magics::default();
+    fn invalid_or_mismatched_requests_are_left_to_the_actor() {
+        let none = MagicNumbers::default();
         let cases = [
             ("padding", echo(ECHO_REQUEST, 9, 10), MAGICS, Some(10)),
             ("no magic numbers", echo(ECHO_REQUEST, 0, 12), none, Some(12)),
@@ -80,7 +80,7 @@ mod tests {
             (
                 "our own, both alike",
                 echo(ECHO_REQUEST, 7, 12),
-                Magics { local: 7, peer: 7 },
+                MagicNumbers { local: 7, peer: 7 },
                 None,
             ),
             ("another negotiation's", echo(ECHO_REQUEST, 8, 12), MAGICS, None),
@@ -91,11 +91,14 @@ mod tests {
             ("cut off", echo(ECHO_REQUEST, 9, 12)[..7].to_vec(), MAGICS, None),
         ];
         for (what, packet, magics, length) in cases {
-            assert_eq!(request(&packet, magics, 1400), length, "{what}");
+            assert_eq!(parse_request(&packet, magics, 1400), length, "{what}");
         }
         let long = [&echo(ECHO_REQUEST, 9, 100)[..], &[0; 88]].concat();
         assert_eq!(
-            (request(&long, MAGICS, 99), request(&long, MAGICS, 100)),
+            (
+                parse_request(&long, MAGICS, 99),
+                parse_request(&long, MAGICS, 100)
+            ),
             (None, Some(100))
         );
     }

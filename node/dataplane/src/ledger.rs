@@ -42,7 +42,7 @@ pub type Counts = [u64; 4];
 
 /// The dimensions that determine a ledger's memory layout.
 #[derive(Clone, Copy, Debug)]
-pub struct Shape {
+pub struct LedgerLayout {
     /// Number of packet threads.
     pub shards: usize,
     /// Number of XDP slot pairs.
@@ -53,7 +53,7 @@ pub struct Shape {
 #[derive(Debug)]
 pub struct Ledger {
     lines: &'static [CacheLine],
-    shape: Shape,
+    shape: LedgerLayout,
     /// Returns closed accounts for reuse. This is a channel because a packet thread, which takes no locks,
     /// may drop the last reference to a session.
     close: Sender<usize>,
@@ -68,7 +68,7 @@ pub struct Account {
     ledger: Arc<Ledger>,
 }
 
-impl Shape {
+impl LedgerLayout {
     /// Reads the layout from a ledger's head. Returns `None` if the memory is not a ledger or was written by
     /// a later release.
     pub fn of(lines: &[CacheLine]) -> Option<Self> {
@@ -92,8 +92,8 @@ impl Shape {
 }
 
 impl Ledger {
-    /// Creates a ledger in zeroed memory, sized with [`Shape::lines`].
-    pub fn new(lines: &'static [CacheLine], shape: Shape) -> Arc<Self> {
+    /// Creates a ledger in zeroed memory, sized with [`LedgerLayout::lines`].
+    pub fn new(lines: &'static [CacheLine], shape: LedgerLayout) -> Arc<Self> {
         lines[HEAD].write(0, [VERSION, shape.shards as u64, shape.pairs as u64, 0]);
         let (close, closed) = channel();
         Arc::new(Self {
@@ -107,7 +107,7 @@ impl Ledger {
     /// Opens an account for the session with this accounting ID. Returns `None` if the ledger is full or the
     /// ID is too long.
     pub fn open(self: &Arc<Self>, name: &str) -> Option<Account> {
-        let name = name_in_words(name)?;
+        let name = encode_accounting_id(name)?;
         let closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
         let opened = &self.lines[HEAD].0[OPENED];
         let number = closed.try_recv().unwrap_or(opened.load(Relaxed) as usize);
@@ -139,7 +139,7 @@ impl Account {
     /// Releases a pair of XDP slots. `earlier` is the total of this pair and all previously released ones.
     /// Calls must not overlap, even for different accounts.
     pub fn end_pair(&self, pair: u32, earlier: Counts) {
-        for (word, value) in self.steps_to_end(pair, earlier) {
+        for (word, value) in self.stores_to_end_pair(pair, earlier) {
             word.store(value, Release);
         }
     }
@@ -152,7 +152,7 @@ impl Account {
 
     /// Returns the stores that release a pair. Five words must change atomically, so the new values go to the
     /// journal first. While the journal names the pair, a reader uses the journal instead of those words.
-    fn steps_to_end(&self, pair: u32, earlier: Counts) -> impl Iterator<Item = (&AtomicU64, u64)> {
+    fn stores_to_end_pair(&self, pair: u32, earlier: Counts) -> impl Iterator<Item = (&AtomicU64, u64)> {
         let Ledger { lines, shape, .. } = *self.ledger;
         let (journal, account) = (&lines[JOURNAL].0, &lines[shape.lines(self.number())].0);
         let noted = journal[COUNTED..].iter().zip(earlier);
@@ -174,7 +174,7 @@ impl Drop for Account {
 }
 
 /// Returns the totals per accounting ID from a ledger and its XDP `slots`. Neither may still be updated.
-pub fn read(shape: Shape, lines: &[CacheLine], slots: &[CacheLine]) -> Vec<(String, Counts)> {
+pub fn read(shape: LedgerLayout, lines: &[CacheLine], slots: &[CacheLine]) -> Vec<(String, Counts)> {
     let [moved_pair, moved_to, ..] = lines[JOURNAL].read(0);
     let opened = lines[HEAD].0[OPENED].load(Acquire) as usize;
     let of_account = |number: usize| {
@@ -182,7 +182,7 @@ pub fn read(shape: Shape, lines: &[CacheLine], slots: &[CacheLine]) -> Vec<(Stri
         let is_moved_to = moved_pair != NONE && moved_to == number as u64 + 1;
         let earlier = if is_moved_to { &lines[JOURNAL] } else { first }.read(COUNTED);
         let counts = shards.iter().map(|shard| shard.read(0)).fold(earlier, sum);
-        Some((name_of(first), counts))
+        Some((decode_accounting_id(first), counts))
     };
     let mut accounts: Vec<_> = (0..opened).map_while(of_account).collect();
     for (pair, both) in slots.chunks_exact(2).take(shape.pairs).enumerate() {
@@ -219,14 +219,14 @@ fn owner(lines: &[CacheLine], pair: usize) -> &AtomicU64 {
     &lines[OWNERS + pair / WORDS].0[pair % WORDS]
 }
 
-fn name_in_words(name: &str) -> Option<[u64; 4]> {
+fn encode_accounting_id(name: &str) -> Option<[u64; 4]> {
     let mut octets = [0; NAME_OCTETS_MAX];
     octets.get_mut(..name.len())?.copy_from_slice(name.as_bytes());
     let (words, _) = octets.as_chunks();
     Some(std::array::from_fn(|at| u64::from_le_bytes(words[at])))
 }
 
-fn name_of(line: &CacheLine) -> String {
+fn decode_accounting_id(line: &CacheLine) -> String {
     let octets = line.read(0).into_iter().flat_map(u64::to_le_bytes);
     octets.take_while(|octet| *octet != 0).map(char::from).collect()
 }
@@ -237,7 +237,7 @@ mod tests {
     use crate::SessionShared;
     use crate::sequence::SendSequence;
 
-    const SHAPE: Shape = Shape { shards: 2, pairs: 2 };
+    const SHAPE: LedgerLayout = LedgerLayout { shards: 2, pairs: 2 };
 
     fn lines<const N: usize>(words: [[u64; WORDS]; N]) -> [CacheLine; N] {
         words.map(|line| CacheLine(line.map(AtomicU64::new)))
@@ -258,8 +258,8 @@ mod tests {
         ])
     }
 
-    fn found(lines: &[CacheLine]) -> Vec<(String, Counts)> {
-        read(Shape::of(lines).expect("a ledger"), lines, &slots())
+    fn recovered_counts(lines: &[CacheLine]) -> Vec<(String, Counts)> {
+        read(LedgerLayout::of(lines).expect("a ledger"), lines, &slots())
     }
 
     #[test]
@@ -271,28 +271,31 @@ mod tests {
             [0x6261, 0, 0, 0, 100, 200, 300, 400],
             [1000, 2000, 3000, 4000, 7, 7, 7, 7],
         ]);
-        assert_eq!(found(&stored), [("ab".to_owned(), [1101, 2210, 3302, 4420])]);
-        assert_eq!(found(&stored[..4]), []);
-        assert!(Shape::of(&stored[..2]).is_none());
+        assert_eq!(
+            recovered_counts(&stored),
+            [("ab".to_owned(), [1101, 2210, 3302, 4420])]
+        );
+        assert_eq!(recovered_counts(&stored[..4]), []);
+        assert!(LedgerLayout::of(&stored[..2]).is_none());
         stored[HEAD].0[0].store(VERSION + 1, Relaxed);
-        assert!(Shape::of(&stored).is_none());
+        assert!(LedgerLayout::of(&stored).is_none());
     }
 
     #[test]
-    fn a_kill_at_any_step_of_a_change_neither_loses_nor_doubles() {
+    fn counts_stay_exact_if_killed_at_any_step_of_releasing_slots() {
         let ledger = ledger(1);
         let account = ledger.open("a").expect("room");
         account.end_pair(0, [5; 4]);
         account.begin_pair(1);
         let all = [6, 15, 7, 25];
-        for (word, value) in account.steps_to_end(1, all) {
+        for (word, value) in account.stores_to_end_pair(1, all) {
             word.store(value, Relaxed);
-            assert_eq!(found(ledger.lines), [("a".to_owned(), all)]);
+            assert_eq!(recovered_counts(ledger.lines), [("a".to_owned(), all)]);
         }
     }
 
     #[test]
-    fn what_a_session_counted_stays_until_another_begins_there_at_zero() {
+    fn closed_account_stays_readable_until_it_is_reused() {
         let ledger = ledger(1);
         assert!(ledger.open(&"x".repeat(NAME_OCTETS_MAX + 1)).is_none());
         let name = "x".repeat(NAME_OCTETS_MAX);
@@ -301,8 +304,8 @@ mod tests {
         session.count_sent(1, 40);
         assert!(ledger.open("b").is_none(), "it is full");
         drop(session);
-        assert_eq!(found(ledger.lines), [(name, [1, 100, 1, 40])]);
+        assert_eq!(recovered_counts(ledger.lines), [(name, [1, 100, 1, 40])]);
         let _next = ledger.open("b").expect("room");
-        assert_eq!(found(ledger.lines), [("b".to_owned(), [0; 4])]);
+        assert_eq!(recovered_counts(ledger.lines), [("b".to_owned(), [0; 4])]);
     }
 }

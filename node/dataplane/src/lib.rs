@@ -62,6 +62,6 @@ pub use counters::{SessionShared, SessionTotals, ShardCounters, ShardTotals, Tun
 pub use drop_reason::DropReason;
 pub use encapsulation::{Encapsulation, Pseudowire};
 pub use entry::{SessionEntry, SessionRoute, TableUpdate, TunnelEntry};
-pub use lcp_echo::Magics;
+pub use lcp_echo::MagicNumbers;
 pub use protect::Protected;
 pub use table::ForwardingTable;

@@ -15,7 +15,7 @@
 use std::net::Ipv6Addr;
 
 use super::drop_reason::DropReason;
-use super::ip::{ICMPV6, View};
+use super::ip::{ICMPV6, IpHeaderView};
 use super::ipv6_gateway;
 
 const ROUTER_SOLICITATION: u8 = 133;
@@ -40,8 +40,8 @@ pub enum Scope {
 ///
 /// # Errors
 /// The reason to drop the packet.
-pub fn judge(
-    view: &View,
+pub fn classify(
+    view: &IpHeaderView,
     source: Ipv6Addr,
     destination: Ipv6Addr,
     packet: &[u8],
@@ -60,7 +60,7 @@ pub fn judge(
     let stays = |address: Ipv6Addr| {
         address.is_unicast_link_local() || address.is_multicast() || address.is_unspecified()
     };
-    if stays(destination) && ipv6_gateway::is_asked(view, source, destination, packet, own()) {
+    if stays(destination) && ipv6_gateway::should_answer(view, source, destination, packet, own()) {
         return Ok(Scope::Gateway);
     }
     if stays(source) || stays(destination) {

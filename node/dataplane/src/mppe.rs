@@ -16,9 +16,9 @@ mod tests;
 
 use std::time::Duration;
 
-pub use chain::{Chain, HEADER};
+pub use chain::{HEADER, KeyChain};
 pub use ciphers::Ciphers;
-pub use receiver::{Debt, Receiver};
+pub use receiver::{Receiver, SearchBudget};
 
 /// Bytes that MPPE adds to a packet: its header, and the encrypted protocol field.
 pub const OVERHEAD: u16 = HEADER as u16 + 2;
@@ -37,9 +37,9 @@ const REQUEST_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Checkpoint {
     /// The position after all reserved keys.
-    pub send: Chain,
+    pub send: KeyChain,
     /// A position at or before the peer's next packet.
-    pub receive: Chain,
+    pub receive: KeyChain,
 }
 
 /// What a packet thread asks the session's actor to commit.
@@ -47,14 +47,14 @@ pub struct Checkpoint {
 pub struct Request {
     /// Reserve keys up to, but not including, this packet number.
     reserve: u64,
-    receive: Chain,
+    receive: KeyChain,
 }
 
 /// The state of a session in the packet thread that handles it.
 #[derive(Clone, Debug)]
 pub struct Cipher {
     stored: Checkpoint,
-    send: Chain,
+    send: KeyChain,
     /// The number of the first packet of this owner.
     first: u64,
     receiver: Receiver,
@@ -68,8 +68,8 @@ impl Checkpoint {
     /// The state of a session that has just negotiated MPPE, from its start keys.
     pub fn new(send: &[u8; 16], receive: &[u8; 16]) -> Self {
         Self {
-            send: Chain::new(send),
-            receive: Chain::new(receive),
+            send: KeyChain::new(send),
+            receive: KeyChain::new(receive),
         }
     }
 
@@ -127,7 +127,7 @@ impl Cipher {
         self.send.next() < self.stored.send.next()
     }
 
-    /// See [`Chain::encrypt`].
+    /// See [`KeyChain::encrypt`].
     ///
     /// # Panics
     /// Unless [`Self::has_key`] is true.
@@ -138,7 +138,7 @@ impl Cipher {
     }
 
     /// The position of the next packet to send.
-    pub fn send_position(&self) -> &Chain {
+    pub fn send_position(&self) -> &KeyChain {
         &self.send
     }
 

@@ -4,7 +4,7 @@
 //! added. IPv6 segments with extension headers are not changed, because hosts do not send SYNs with them.
 
 use super::checksum;
-use super::ip::{IPV4_HEADER, IPV6_HEADER, TCP, View};
+use super::ip::{IPV4_HEADER, IPV6_HEADER, IpHeaderView, TCP};
 
 /// Length of a TCP header without options, and the offsets of its checksum and flags.
 const TCP_HEADER: usize = 20;
@@ -19,7 +19,7 @@ const OPTION_MSS_LENGTH: usize = 4;
 
 /// Lowers the MSS option of a SYN to fit `mtu`. `view` is the parsed header of `packet`. Returns whether the
 /// packet was changed.
-pub fn clamp(packet: &mut [u8], view: &View, mtu: u16) -> bool {
+pub fn clamp(packet: &mut [u8], view: &IpHeaderView, mtu: u16) -> bool {
     if view.protocol != TCP || view.later_fragment {
         return false;
     }
@@ -101,7 +101,7 @@ mod tests {
     }
 
     fn clamped(packet: &mut [u8], mtu: u16) -> bool {
-        let view = View::parse(packet).expect("well formed");
+        let view = IpHeaderView::parse(packet).expect("well formed");
         clamp(packet, &view, mtu)
     }
 
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_smaller_mss_and_other_segments_stay() {
+    fn smaller_mss_and_non_syn_segments_are_unchanged() {
         let mut small = syn(false, 0, 536);
         assert!(!clamped(&mut small, 1400));
         assert_eq!(mss_of(&small), 536);

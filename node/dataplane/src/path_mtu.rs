@@ -31,7 +31,7 @@ pub fn overhead(peer: &SocketAddr) -> u16 {
 }
 
 /// Returns the largest inner packet that fits into the path MTU `path` with `overhead` bytes of headers.
-pub fn room(path: u16, overhead: u16) -> u16 {
+pub fn inner_mtu(path: u16, overhead: u16) -> u16 {
     match path {
         UNLIMITED => UNLIMITED,
         path => path.saturating_sub(overhead),
@@ -44,11 +44,11 @@ mod tests {
     use crate::samples::entries::session;
 
     #[test]
-    fn an_ethernet_of_1500_octets_leaves_so_much() {
+    fn inner_mtu_is_the_path_mtu_minus_the_overhead() {
         let [four, six] =
             ["192.0.2.1:1701", "[2001:db8::1]:1701"].map(|text| text.parse().expect("an address"));
         let left = [(four, false), (four, true), (six, false), (six, true)].map(|(peer, numbered)| {
-            room(
+            inner_mtu(
                 1500,
                 session(4, 10, [10, 0, 0, 1])
                     .encapsulation
@@ -56,6 +56,6 @@ mod tests {
             )
         });
         assert_eq!(left, [1462, 1458, 1442, 1438]);
-        assert_eq!([UNLIMITED, 20].map(|path| room(path, 38)), [UNLIMITED, 0]);
+        assert_eq!([UNLIMITED, 20].map(|path| inner_mtu(path, 38)), [UNLIMITED, 0]);
     }
 }

@@ -5,8 +5,8 @@
 //!   | ff 03 c0 21 | Code 9 | Identifier | Length 12 | Magic-Number | ID of the sending node ^ MARK |
 //! ```
 //!
-//! A tunnel's packet thread keeps a [`Line`] for each open session, and visits it once per second
-//! ([`Schedule`]). The tunnel's [`Plan`] determines whether this node sends probes. Results accumulate in the
+//! A tunnel's packet thread keeps a [`LineProber`] for each open session, and visits it once per second
+//! ([`Schedule`]). The tunnel's [`ProbePlan`] determines whether this node sends probes. Results accumulate in the
 //! session's [`Meter`].
 //!
 //! The send time is stored on the node, not in the probe. A CPE therefore cannot falsify it, and a CPE that
@@ -20,8 +20,8 @@ mod schedule;
 #[cfg(test)]
 mod tests;
 
-pub use line::{Line, Verdict};
-pub use loss_classifier::Echoes;
+pub use line::{LineProber, ReplyAction};
+pub use loss_classifier::EchoBehaviour;
 pub use meter::{Meter, Reading};
 pub use schedule::Schedule;
 
@@ -38,7 +38,7 @@ const MARK: u32 = u32::from_be_bytes(*b"HF\0\0");
 
 /// This node's probe settings for the subscriber lines of one tunnel.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Plan {
+pub struct ProbePlan {
     /// This node's ID.
     pub node: u32,
     /// Seconds between the probes of a line. 0 disables probing.
@@ -51,7 +51,7 @@ pub struct Plan {
     pub keepalive_s: u8,
 }
 
-impl Plan {
+impl ProbePlan {
     pub(crate) fn pack(self) -> u64 {
         u64::from(self.node) << 32
             | u64::from(self.interval_s) << 16

@@ -24,12 +24,12 @@ use super::filter::flow::{Transport, TransportLocation};
 use super::filter::rule::{ACK, RST};
 use super::filter::{Direction, Flow, Rule};
 use super::icmp::ICMP_HEADER;
-use super::ip::{ICMP, ICMPV6, TCP, UDP, View};
-use super::routes::{AssignedMap, Routes};
+use super::ip::{ICMP, ICMPV6, IpHeaderView, TCP, UDP};
+use super::routes::{Routes, TrustedKeyMap};
 use super::table::Session;
 
 /// The DNS port (RFC 1035 §4.2).
-const DOMAIN: u16 = 53;
+const DNS_PORT: u16 = 53;
 
 /// Size of the bitmap of regions that may contain protected addresses.
 const REGIONS: usize = 1 << 16;
@@ -45,7 +45,7 @@ pub struct Protected {
     all_of_ipv6: bool,
     /// Protected host addresses, each with the prefix length that a session's route needs to override the
     /// protection. That length is 0 for LACs, which may be inside a subscriber's network.
-    singles: AssignedMap<u128, u8>,
+    singles: TrustedKeyMap<u128, u8>,
     /// The IPv4 and the IPv6 prefixes, longest first.
     networks: [Vec<Network>; 2],
     /// All protected prefixes except the LAC addresses.
@@ -77,17 +77,17 @@ impl Protected {
         let mut all = Self {
             regions: vec![0; REGIONS / 64].into_boxed_slice(),
             all_of_ipv6: false,
-            singles: AssignedMap::default(),
+            singles: TrustedKeyMap::default(),
             networks: Default::default(),
             nets: BTreeSet::new(),
             open,
         };
         for lac in lacs {
-            all.mark(&lac.into());
+            all.mark_regions(&lac.into());
             all.singles.insert(bits(lac), 0);
         }
         for net in nets {
-            all.mark(&net);
+            all.mark_regions(&net);
             all.nets.insert(net.trunc());
             if net.prefix_len() == net.max_prefix_len() {
                 all.singles.insert(bits(net.addr()), net.prefix_len());
@@ -101,7 +101,7 @@ impl Protected {
         all
     }
 
-    fn mark(&mut self, net: &IpNet) {
+    fn mark_regions(&mut self, net: &IpNet) {
         if matches!(net, IpNet::V6(net) if net.prefix_len() < REGION_BITS_V6) {
             self.all_of_ipv6 = true;
             return;
@@ -157,7 +157,7 @@ impl Protected {
 
     /// Returns whether a subscriber's packet must be dropped. `routes` holds the addresses and prefixes of
     /// all sessions.
-    pub fn stops(&self, routes: &Routes, session: &Session, view: &View, packet: &[u8]) -> bool {
+    pub fn stops(&self, routes: &Routes, session: &Session, view: &IpHeaderView, packet: &[u8]) -> bool {
         let Some(length) = self.covering(view.destination) else {
             return false;
         };
@@ -168,7 +168,7 @@ impl Protected {
         let Some(flow) = Flow::of(view, packet) else {
             return true;
         };
-        !(asks_name_server(session, &flow)
+        !(is_dns_query(session, &flow)
             || is_answer(session, &flow, view, packet)
             || self.open.iter().any(|rule| rule.fits(Direction::In, &flow)))
     }
@@ -214,17 +214,17 @@ fn regions_of(net: &IpNet) -> std::ops::Range<usize> {
 
 /// Returns whether the packet is a query, or any later TCP or UDP fragment, for one of the session's DNS
 /// servers.
-fn asks_name_server(session: &Session, flow: &Flow) -> bool {
+fn is_dns_query(session: &Session, flow: &Flow) -> bool {
     let asks = match flow.transport {
         Transport::Elsewhere => matches!(flow.protocol, TCP | UDP),
-        _ => flow.ports().is_some_and(|(_, port)| port == DOMAIN),
+        _ => flow.ports().is_some_and(|(_, port)| port == DNS_PORT),
     };
     asks && session.shared.has_name_server(flow.destination)
 }
 
 /// Returns whether the packet is a reply to traffic from the protected host. Non-initial fragments never
 /// qualify: they could fill the kernel's reassembly memory, which datagrams from LACs need.
-fn is_answer(session: &Session, flow: &Flow, view: &View, packet: &[u8]) -> bool {
+fn is_answer(session: &Session, flow: &Flow, view: &IpHeaderView, packet: &[u8]) -> bool {
     match (flow.transport, flow.protocol) {
         (Transport::Tcp { flags, .. }, _) => flags & (ACK | RST) != 0,
         (Transport::Icmp(0), ICMP) | (Transport::Icmp(129), ICMPV6) => true,
@@ -232,7 +232,7 @@ fn is_answer(session: &Session, flow: &Flow, view: &View, packet: &[u8]) -> bool
             let location = TransportLocation::of(view, packet);
             let quoted = location.and_then(|location| packet.get(location.at + ICMP_HEADER..view.length));
             quoted
-                .and_then(ends)
+                .and_then(quoted_addresses)
                 .is_some_and(|(from, to)| from == view.destination && session.owns(to))
         }
         _ => false,
@@ -240,7 +240,7 @@ fn is_answer(session: &Session, flow: &Flow, view: &View, packet: &[u8]) -> bool
 }
 
 /// Returns the source and destination of the truncated packet that an ICMP error quotes.
-fn ends(packet: &[u8]) -> Option<(IpAddr, IpAddr)> {
+fn quoted_addresses(packet: &[u8]) -> Option<(IpAddr, IpAddr)> {
     match packet.first()? >> 4 {
         4 => {
             let address = |at: usize| Some(IpAddr::from(*packet.get(at..)?.first_chunk::<4>()?));
@@ -303,8 +303,8 @@ mod tests {
         Protected::new(nets.iter().map(|text| net(text)), lacs, open.into())
     }
 
-    fn stops(protected: &Protected, table: &ForwardingTable, id: u16, packet: &[u8]) -> bool {
-        let view = View::parse(packet).expect("well formed");
+    fn is_blocked(protected: &Protected, table: &ForwardingTable, id: u16, packet: &[u8]) -> bool {
+        let view = IpHeaderView::parse(packet).expect("well formed");
         let session = table.session(table.find_session(4, id).expect("it exists"));
         let stops = protected.stops(table.routes(), session, &view, packet);
         assert!(!stops || protected.may_cover(view.destination));
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_opened_with_us_and_the_internet_is_reached() {
+    fn new_connections_to_protected_addresses_are_blocked() {
         let table = table();
         let protected = protected(&["192.0.2.0/24", "224.0.0.0/4"]);
         for (packet, expected) in [
@@ -367,23 +367,27 @@ mod tests {
             (tcp([198, 51, 100, 2], 22), false),
             (tcp([203, 0, 113, 9], 443), false),
         ] {
-            assert_eq!(stops(&protected, &table, 10, &packet), expected, "{packet:?}");
+            assert_eq!(
+                is_blocked(&protected, &table, 10, &packet),
+                expected,
+                "{packet:?}"
+            );
         }
         let other = udp(SERVER, 53);
         assert!(
-            stops(&protected, &table, 11, &other),
+            is_blocked(&protected, &table, 11, &other),
             "he was given no name server"
         );
     }
 
     #[test]
-    fn answers_pass_and_errors_only_about_what_was_sent_to_him() {
+    fn replies_and_icmp_errors_about_the_subscribers_packets_pass() {
         let table = table();
         let protected = protected(&["192.0.2.7", "2001:db8::7"]);
         let mut answer = tcp(HOST, 40_000);
         answer[33] = 0x12;
-        assert!(!stops(&protected, &table, 10, &answer));
-        assert!(!stops(&protected, &table, 10, &icmp(HOST, 0, 0, b"pong")));
+        assert!(!is_blocked(&protected, &table, 10, &answer));
+        assert!(!is_blocked(&protected, &table, 10, &icmp(HOST, 0, 0, b"pong")));
         let quote = |from: [u8; 4], to: [u8; 4]| {
             let mut quote = vec![0x45, 0, 5, 220, 0, 0, 0x40, 0, 64, 17, 0, 0];
             quote.extend([from, to].concat());
@@ -398,9 +402,13 @@ mod tests {
             (SERVER, SUBSCRIBER, true),
         ] {
             let error = icmp(HOST, 3, 4, &quote(from, to));
-            assert_eq!(stops(&protected, &table, 10, &error), expected, "{from:?} {to:?}");
+            assert_eq!(
+                is_blocked(&protected, &table, 10, &error),
+                expected,
+                "{from:?} {to:?}"
+            );
         }
-        assert!(stops(&protected, &table, 10, &icmp(HOST, 3, 4, &[0x45; 12])));
+        assert!(is_blocked(&protected, &table, 10, &icmp(HOST, 3, 4, &[0x45; 12])));
         let quote = |to: [u8; 16]| [&[0x60, 0, 0, 0, 5, 0, 17, 64][..], &HOST6, &to].concat();
         for (packet, expected) in [
             (icmp6(HOST6, 129, b"pong"), false),
@@ -408,18 +416,22 @@ mod tests {
             (icmp6(HOST6, 2, &quote(SUBSCRIBER6)), false),
             (icmp6(HOST6, 2, &quote(HOST6)), true),
         ] {
-            assert_eq!(stops(&protected, &table, 10, &packet), expected, "{packet:?}");
+            assert_eq!(
+                is_blocked(&protected, &table, 10, &packet),
+                expected,
+                "{packet:?}"
+            );
         }
     }
 
     #[test]
-    fn what_a_session_holds_is_not_ours() {
+    fn session_routes_override_less_specific_protected_prefixes() {
         let table = table();
         let to = |address| tcp(address, 80);
         let held = protected(&["100.64.0.10", "10.8.1.0/24", "10.0.0.0/8", "10.8.9.9"]);
         let lacs = protected(&[]);
         assert!(
-            !stops(&lacs, &table, 11, &to([10, 8, 7, 8])),
+            !is_blocked(&lacs, &table, 11, &to([10, 8, 7, 8])),
             "a LAC behind the first"
         );
         for (address, expected) in [
@@ -430,21 +442,25 @@ mod tests {
             ([10, 8, 9, 9], true),
             ([10, 9, 0, 1], true),
         ] {
-            assert_eq!(stops(&held, &table, 10, &to(address)), expected, "{address:?}");
+            assert_eq!(
+                is_blocked(&held, &table, 10, &to(address)),
+                expected,
+                "{address:?}"
+            );
         }
     }
 
     #[test]
-    fn later_fragments_pass_with_what_they_belong_to() {
+    fn later_fragments_pass_only_to_the_sessions_dns_server() {
         let table = table();
         let protected = protected(&["192.0.2.0/24"]);
         let later = |mut packet: Vec<u8>| {
             packet[7] = 100;
             packet
         };
-        assert!(!stops(&protected, &table, 10, &later(udp(SERVER, 7))));
-        assert!(stops(&protected, &table, 10, &later(udp(HOST, 7))));
-        assert!(stops(&protected, &table, 10, &later(icmp(HOST, 0, 0, b""))));
+        assert!(!is_blocked(&protected, &table, 10, &later(udp(SERVER, 7))));
+        assert!(is_blocked(&protected, &table, 10, &later(udp(HOST, 7))));
+        assert!(is_blocked(&protected, &table, 10, &later(icmp(HOST, 0, 0, b""))));
     }
 
     proptest! {

@@ -13,12 +13,12 @@ use super::split_map::SplitMap;
 ///
 /// It uses one multiplication (Fibonacci hashing) instead of SipHash, because every packet needs a lookup.
 #[derive(Debug, Default, Clone, Copy)]
-pub struct AssignedHasher(u64);
+pub struct TrustedKeyHasher(u64);
 
 /// 2^64 divided by the golden ratio.
 const FIBONACCI: u64 = 0x9e37_79b9_7f4a_7c15;
 
-impl Hasher for AssignedHasher {
+impl Hasher for TrustedKeyHasher {
     fn finish(&self) -> u64 {
         // The map selects the bucket by the low bits, but the product's high bits are mixed best.
         self.0.rotate_left(26)
@@ -40,11 +40,11 @@ impl Hasher for AssignedHasher {
     }
 }
 
-/// Makes an [`AssignedHasher`].
-pub type Assigned = BuildHasherDefault<AssignedHasher>;
+/// Makes an [`TrustedKeyHasher`].
+pub type BuildTrustedKeyHasher = BuildHasherDefault<TrustedKeyHasher>;
 
-/// A hash map whose keys an attacker cannot choose. See [`AssignedHasher`].
-pub type AssignedMap<K, V> = HashMap<K, V, Assigned>;
+/// A hash map whose keys an attacker cannot choose. See [`TrustedKeyHasher`].
+pub type TrustedKeyMap<K, V> = HashMap<K, V, BuildTrustedKeyHasher>;
 
 /// The preference among sessions with the same prefix; the lowest wins. It compares the metric, the opening
 /// time (newest first) and the IDs, so that every node picks the same session.
@@ -53,7 +53,7 @@ pub type Rank = (u32, Reverse<u64>, u32);
 /// The session that has a prefix. Packed like [`Network`], because every forwarding table has several for each session.
 #[derive(Clone, Copy, Debug)]
 #[repr(Rust, packed(4))]
-struct Held {
+struct RouteTarget {
     session: u32,
     rank: Rank,
 }
@@ -65,13 +65,13 @@ struct Network(u128);
 /// The prefixes of one family, by length, the longest first. Few lengths are in use, so a lookup is a few probes.
 #[derive(Debug, Default)]
 struct Prefixes {
-    by_length: Vec<(u8, SplitMap<Network, Held>)>,
+    by_length: Vec<(u8, SplitMap<Network, RouteTarget>)>,
     /// Backup routes: other sessions with the same prefix but a worse rank. They are rare.
-    rivals: BTreeMap<(u8, u128), Vec<Held>>,
+    rivals: BTreeMap<(u8, u128), Vec<RouteTarget>>,
 }
 
 impl Prefixes {
-    fn insert(&mut self, length: u8, network: u128, new: Held) {
+    fn insert(&mut self, length: u8, network: u128, new: RouteTarget) {
         let at = match self.by_length.binary_search_by(|(other, _)| length.cmp(other)) {
             Ok(at) => at,
             Err(at) => {
@@ -97,7 +97,7 @@ impl Prefixes {
     /// Removes the route of `session` for a prefix. If that route was active, the best backup route replaces
     /// it.
     fn remove(&mut self, length: u8, network: u128, session: u32) {
-        let next = self.next_rival(length, network, session);
+        let next = self.next_backup(length, network, session);
         let Ok(at) = self.by_length.binary_search_by(|(other, _)| length.cmp(other)) else {
             return;
         };
@@ -109,7 +109,7 @@ impl Prefixes {
             match next {
                 Some(next) => {
                     networks.insert(Network(network), next);
-                    self.forget_rival(length, network, next.session);
+                    self.remove_backup(length, network, next.session);
                 }
                 None => {
                     networks.remove(&Network(network));
@@ -122,13 +122,13 @@ impl Prefixes {
     }
 
     /// Removes `session` from a prefix's backup routes, and returns the best remaining one.
-    fn next_rival(&mut self, length: u8, network: u128, session: u32) -> Option<Held> {
-        self.forget_rival(length, network, session);
+    fn next_backup(&mut self, length: u8, network: u128, session: u32) -> Option<RouteTarget> {
+        self.remove_backup(length, network, session);
         let waiting = self.rivals.get(&(length, network))?;
         waiting.iter().min_by_key(|held| held.rank).copied()
     }
 
-    fn forget_rival(&mut self, length: u8, network: u128, session: u32) {
+    fn remove_backup(&mut self, length: u8, network: u128, session: u32) {
         if let Some(waiting) = self.rivals.get_mut(&(length, network)) {
             waiting.retain(|held| held.session != session);
             if waiting.is_empty() {
@@ -177,7 +177,7 @@ impl Routes {
 
     /// Adds a route for `prefix`. If several sessions have the prefix, the lowest rank wins.
     pub fn insert_prefix(&mut self, prefix: IpNet, session: u32, rank: Rank) {
-        let new = Held { session, rank };
+        let new = RouteTarget { session, rank };
         match prefix.trunc() {
             IpNet::V4(net) => self
                 .prefixes_v4
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_prefix_wins_and_a_host_before_all() {
+    fn host_route_wins_and_then_the_longest_prefix() {
         let mut routes = Routes::default();
         for (prefix, session) in [
             ("0.0.0.0/0", 1),
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn the_loser_of_an_address_does_not_take_it_away() {
+    fn removing_a_superseded_route_keeps_the_active_one() {
         let mut routes = Routes::default();
         let (address, prefix) = (
             Ipv4Addr::new(10, 0, 0, 1),

@@ -44,7 +44,7 @@ pub struct SendSequence {
 
 /// The next sequence number, and whether to request another block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Drawn {
+pub struct NextSequence {
     /// `None` if no committed number is left. The packet must then not be sent.
     pub ns: Option<u32>,
     /// If set, the caller must ask the control plane to commit the block that starts at this number. It is
@@ -118,22 +118,22 @@ impl SendSequence {
     }
 
     /// Takes the next number. Returns neither a number nor a request if another node assigns them.
-    pub fn draw(&self) -> Drawn {
+    pub fn draw(&self) -> NextSequence {
         self.draw_from(BLOCK)
     }
 
     /// As [`Self::draw`], with blocks of this size.
-    pub fn draw_from(&self, block: u64) -> Drawn {
+    pub fn draw_from(&self, block: u64) -> NextSequence {
         let limit = self.limit.load(Acquire);
         if !self.is_here() {
-            return Drawn { ns: None, ask: None };
+            return NextSequence { ns: None, ask: None };
         }
         let drawn = self
             .next
             .fetch_update(Relaxed, Relaxed, |next| (next < limit).then_some(next + 1));
         let left = drawn.map_or(0, |next| limit - next - 1);
         let ask = (left <= block / 2 && self.asked.swap(limit + 1, Relaxed) != limit + 1).then_some(limit);
-        Drawn {
+        NextSequence {
             ns: drawn.ok().map(|next| next as u32),
             ask,
         }
@@ -158,14 +158,14 @@ pub struct ReceiveSequence<N = u16> {
 }
 
 /// A sequence number that wraps: `u16` in L2TPv2, and a `u32` with 24 bits in L2TPv3.
-pub trait Number: Copy + PartialEq {
+pub trait WrappingSequenceNumber: Copy + PartialEq {
     /// Returns the following number.
     fn next(self) -> Self;
     /// Returns whether `self` is at or after `other` in serial number arithmetic.
     fn is_from(self, other: Self) -> bool;
 }
 
-impl Number for u16 {
+impl WrappingSequenceNumber for u16 {
     fn next(self) -> Self {
         self.wrapping_add(1)
     }
@@ -175,7 +175,7 @@ impl Number for u16 {
     }
 }
 
-impl Number for u32 {
+impl WrappingSequenceNumber for u32 {
     fn next(self) -> Self {
         (self + 1) % SEQUENCE_NUMBERS
     }
@@ -185,11 +185,11 @@ impl Number for u32 {
     }
 }
 
-impl<N: Number> ReceiveSequence<N> {
+impl<N: WrappingSequenceNumber> ReceiveSequence<N> {
     /// Returns whether to accept the data message with sequence number `ns`.
     pub fn accept(&mut self, ns: N) -> bool {
         let ahead = !self.has_begun || ns.is_from(self.expected);
-        if !ahead && !self.follows_old(ns) {
+        if !ahead && !self.should_resync(ns) {
             return false;
         }
         (self.has_begun, self.expected) = (true, ns.next());
@@ -198,7 +198,7 @@ impl<N: Number> ReceiveSequence<N> {
     }
 
     /// Counts consecutive old numbers, and returns `true` when there are enough to resynchronise.
-    fn follows_old(&mut self, ns: N) -> bool {
+    fn should_resync(&mut self, ns: N) -> bool {
         let continues = self.old_run > 0 && ns == self.old_next;
         self.old_run = if continues { self.old_run + 1 } else { 1 };
         self.old_next = ns.next();
@@ -211,12 +211,12 @@ mod tests {
     use super::*;
 
     fn drawn(sequence: &SendSequence) -> (Option<u32>, Option<u64>) {
-        let Drawn { ns, ask } = sequence.draw();
+        let NextSequence { ns, ask } = sequence.draw();
         (ns, ask)
     }
 
     #[test]
-    fn the_next_block_is_asked_for_once_at_half() {
+    fn next_block_is_requested_once_when_half_is_used() {
         let sequence = SendSequence::new(0, BLOCK);
         for n in 0..BLOCK / 2 - 1 {
             assert_eq!(drawn(&sequence), (Some(n as u32), None));
@@ -235,7 +235,7 @@ mod tests {
 
     /// Three nodes apply the same log. Ownership moves from the first to the second and back.
     #[test]
-    fn no_number_is_given_by_two_nodes_or_twice_by_one() {
+    fn sequence_numbers_are_never_reused_across_handovers() {
         let nodes = [0; 3].map(SendSequence::elsewhere);
         let grant = |committed| nodes.iter().for_each(|node| node.grant(committed));
         let mut given = std::collections::BTreeSet::new();
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn to_begin_again_costs_numbers_and_gives_none_twice() {
+    fn regaining_ownership_skips_the_rest_of_the_block() {
         let sequence = SendSequence::new(0, BLOCK);
         assert_eq!(drawn(&sequence).0, Some(0));
         sequence.begin_here();

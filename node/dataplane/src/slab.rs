@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_freed_place_is_used_again() {
+    fn freed_slot_is_reused() {
         let mut slab = Slab::default();
         let (a, b) = (slab.insert('a'), slab.insert('b'));
         assert_eq!(slab.remove(a), Some('a'));

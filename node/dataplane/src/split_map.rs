@@ -1,23 +1,24 @@
 //! A hash map for an entry per session, which grows in small steps.
 //!
-//! A plain hash map moves all entries when it doubles. The maps of all nodes would do so at the same number of sessions, and
-//! stop forwarding for tenths of a second. This one has parts of different sizes, which double at different times.
+//! A plain hash map moves all entries when it doubles. The maps of all nodes would do so at the same number
+//! of sessions, and stop forwarding for tenths of a second. This one has parts of different sizes, which
+//! double at different times.
 
 use std::collections::hash_map::Entry;
 use std::hash::{BuildHasher, Hash};
 
-use super::routes::{Assigned, AssignedMap};
+use super::routes::{BuildTrustedKeyHasher, TrustedKeyMap};
 
 const PARTS: usize = 48;
 
-/// A hash map split into parts that resize independently. As for [`AssignedMap`], an attacker must not be
+/// A hash map split into parts that resize independently. As for [`TrustedKeyMap`], an attacker must not be
 /// able to choose the keys.
 #[derive(Debug)]
-pub struct SplitMap<K, V>([AssignedMap<K, V>; PARTS]);
+pub struct SplitMap<K, V>([TrustedKeyMap<K, V>; PARTS]);
 
 impl<K, V> Default for SplitMap<K, V> {
     fn default() -> Self {
-        Self(std::array::from_fn(|_| AssignedMap::default()))
+        Self(std::array::from_fn(|_| TrustedKeyMap::default()))
     }
 }
 
@@ -44,18 +45,18 @@ impl<K: Hash + Eq, V> SplitMap<K, V> {
     }
 
     pub fn len(&self) -> usize {
-        self.0.iter().map(AssignedMap::len).sum()
+        self.0.iter().map(TrustedKeyMap::len).sum()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.0.iter().all(AssignedMap::is_empty)
+        self.0.iter().all(TrustedKeyMap::is_empty)
     }
 }
 
 #[inline]
 fn part(key: &impl Hash) -> usize {
     // The best-mixed 12 bits. A part takes its bucket from the bits below them.
-    let bits = (Assigned::default().hash_one(key) >> 14) as usize & 0xfff;
+    let bits = (BuildTrustedKeyHasher::default().hash_one(key) >> 14) as usize & 0xfff;
     // The slope of this parabola doubles, so the first part gets twice as many keys as the last.
     (bits * (bits + 0x2000)) >> 20
 }
@@ -70,7 +71,7 @@ mod tests {
         for key in 0..300_000_u32 {
             assert_eq!(map.insert(key, !key), None);
             if key.is_multiple_of(1_000) {
-                let room: usize = map.0.iter().map(AssignedMap::capacity).sum();
+                let room: usize = map.0.iter().map(TrustedKeyMap::capacity).sum();
                 assert!(
                     key < 50_000 || room <= before + before / 8,
                     "{before} to {room} at {key}"

@@ -18,11 +18,11 @@ use super::endpoints::Endpoints;
 use super::ethernet::{Circuit, Circuits};
 use super::filter::FilterSet;
 use super::ipsec::{Ipsec, Mode, Protection, Rules};
-use super::lcp_echo::Magics;
-use super::mppe::{Cipher, Ciphers, Debt};
+use super::lcp_echo::MagicNumbers;
+use super::mppe::{Cipher, Ciphers, SearchBudget};
 use super::protect::Protected;
 use super::rate::{Direction, Limit, Rate};
-use super::routes::{AssignedMap, Routes};
+use super::routes::{Routes, TrustedKeyMap};
 use super::sequence::ReceiveSequence;
 use super::slab::{NONE, Slab};
 use super::split_map::SplitMap;
@@ -90,7 +90,7 @@ pub struct Session {
     /// Whether the session has any [`SessionEntry::limits`]. The limits themselves are stored in `shared`.
     pub limited: bool,
     /// See [`SessionEntry::magics`].
-    pub magics: Magics,
+    pub magics: MagicNumbers,
     /// Ns expected from the LAC.
     pub receive: ReceiveSequence,
     /// See [`SessionEntry::address`].
@@ -144,7 +144,7 @@ impl Session {
 
 /// The part of an L2TPv3 session that does not fit into a [`Session`].
 #[derive(Debug)]
-pub(crate) struct Wire {
+pub(crate) struct V3SessionState {
     pub(crate) pseudowire: Pseudowire,
     pub(crate) receive: ReceiveSequence<u32>,
 }
@@ -153,7 +153,7 @@ pub(crate) struct Wire {
 /// lookup.
 #[inline]
 fn encapsulation(
-    wires: &AssignedMap<u32, Wire>,
+    wires: &TrustedKeyMap<u32, V3SessionState>,
     session: &Session,
     tunnel: impl FnOnce() -> TunnelId,
 ) -> Encapsulation {
@@ -172,12 +172,12 @@ pub struct ForwardingTable {
     session_index: SplitMap<u32, u32>,
     routes: Routes,
     endpoints: Endpoints,
-    filters: AssignedMap<u32, Arc<FilterSet>>,
+    filters: TrustedKeyMap<u32, Arc<FilterSet>>,
     protected: Arc<Protected>,
     ipsec: Ipsec,
     ciphers: Ciphers,
     /// Additional state of each L2TPv3 session, keyed by tunnel and session ID.
-    wires: AssignedMap<u32, Wire>,
+    wires: TrustedKeyMap<u32, V3SessionState>,
     circuits: Circuits,
     /// Caches the key and index of the last session looked up, so that a burst from one session needs only
     /// one lookup.
@@ -194,11 +194,11 @@ impl ForwardingTable {
             session_index: SplitMap::default(),
             routes: Routes::default(),
             endpoints: Endpoints::new(listen),
-            filters: AssignedMap::default(),
+            filters: TrustedKeyMap::default(),
             protected: Arc::default(),
             ipsec: Ipsec::default(),
             ciphers: Ciphers::default(),
-            wires: AssignedMap::default(),
+            wires: TrustedKeyMap::default(),
             circuits: Circuits::default(),
             last: None,
         }
@@ -253,7 +253,7 @@ impl ForwardingTable {
             .is_some()
     }
 
-    pub(crate) fn wire_mut(&mut self, tunnel: u16, session: u16) -> Option<&mut Wire> {
+    pub(crate) fn v3_state_mut(&mut self, tunnel: u16, session: u16) -> Option<&mut V3SessionState> {
         self.wires.get_mut(&key(tunnel, session))
     }
 
@@ -322,7 +322,7 @@ impl ForwardingTable {
     }
 
     /// Like [`Self::cipher`], but also returns the session and this thread's key search budget.
-    pub(crate) fn with_cipher(&mut self, index: u32) -> Option<(&Session, &mut Cipher, &mut Debt)> {
+    pub(crate) fn with_cipher(&mut self, index: u32) -> Option<(&Session, &mut Cipher, &mut SearchBudget)> {
         let session = self.sessions.get(index)?;
         let (cipher, debt) = self
             .ciphers

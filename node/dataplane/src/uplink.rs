@@ -13,7 +13,7 @@ use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 use super::drop_reason::DropReason;
 use super::header::{self, Header};
 use super::icmp;
-use super::ip::{UDP, View};
+use super::ip::{IpHeaderView, UDP};
 use super::lcp_echo::{self, PPP_LCP};
 use super::link_scope::{self, Scope};
 use super::mppe;
@@ -37,7 +37,7 @@ pub(crate) const ADDRESS_CONTROL: [u8; 2] = [0xff, 0x03];
 
 /// Settings that stay constant while a shard runs.
 #[derive(Clone, Copy, Debug)]
-pub struct Policy {
+pub struct ShardPolicy {
     /// The index of this shard.
     pub shard: usize,
     /// The number of shards.
@@ -50,7 +50,7 @@ pub struct Policy {
 
 /// The action to take for a received datagram. Ranges refer to the datagram.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Uplink {
+pub enum UplinkAction {
     /// A control message for the control plane.
     Control {
         /// The local tunnel ID from the header, or 0 if none is assigned yet.
@@ -145,28 +145,28 @@ pub enum Uplink {
 /// counters.
 pub fn classify(
     table: &mut ForwardingTable,
-    policy: &Policy,
+    policy: &ShardPolicy,
     from: SocketAddr,
     datagram: &mut [u8],
     now_ms: u64,
-) -> Uplink {
+) -> UplinkAction {
     let header = match header::parse_from(&from, datagram) {
         Ok(header) => header,
-        Err(reason) => return Uplink::Drop(reason),
+        Err(reason) => return UplinkAction::Drop(reason),
     };
     let Some(id) = TunnelId::new(header.tunnel()) else {
         return match header {
-            Header::Control { tunnel, end } => Uplink::Control { tunnel, end },
-            Header::Data { .. } | Header::Pseudowire { .. } => Uplink::Drop(DropReason::UnknownTunnel),
+            Header::Control { tunnel, end } => UplinkAction::Control { tunnel, end },
+            Header::Data { .. } | Header::Pseudowire { .. } => UplinkAction::Drop(DropReason::UnknownTunnel),
         };
     };
     // The kernel may deliver to the wrong shard: a GSO super-packet with several tunnels goes whole to one socket.
     let shard = id.shard(policy.shards);
     if shard != policy.shard {
-        return Uplink::Foreign { shard };
+        return UplinkAction::Foreign { shard };
     }
     let Some(tunnel) = table.tunnel(id.get()) else {
-        return Uplink::Drop(DropReason::UnknownTunnel);
+        return UplinkAction::Drop(DropReason::UnknownTunnel);
     };
     // An LNS that we have dialled may answer from any port (RFC 2661 §8.1).
     let may_be_answer = || {
@@ -175,23 +175,23 @@ pub fn classify(
             && header::transport(&from) == header::transport(&tunnel.peer)
     };
     if tunnel.peer.ip() != from.ip() || (tunnel.peer.port() != from.port() && !may_be_answer()) {
-        return Uplink::Drop(DropReason::Spoof);
+        return UplinkAction::Drop(DropReason::Spoof);
     }
     // In L2TPv3, only a message with the right cookie or digest shows that the peer is alive.
     if !tunnel.is_v3 {
         tunnel.shared.note_received(now_ms);
     }
     match header {
-        Header::Data { .. } if tunnel.is_v3 => Uplink::Drop(DropReason::Version),
-        Header::Pseudowire { .. } if !tunnel.is_v3 => Uplink::Drop(DropReason::Version),
+        Header::Data { .. } if tunnel.is_v3 => UplinkAction::Drop(DropReason::Version),
+        Header::Pseudowire { .. } if !tunnel.is_v3 => UplinkAction::Drop(DropReason::Version),
         Header::Pseudowire { session, .. } => {
             let Some(index) = table.find_session_again(id.get(), session) else {
-                return Uplink::Drop(DropReason::UnknownSession);
+                return UplinkAction::Drop(DropReason::UnknownSession);
             };
             let verdict = classify_pseudowire(table, policy, (id, index), now_ms, datagram);
-            verdict.unwrap_or_else(|reason| dropped(table, policy, index, reason))
+            verdict.unwrap_or_else(|reason| count_and_drop(table, policy, index, reason))
         }
-        Header::Control { tunnel, end } => Uplink::Control { tunnel, end },
+        Header::Control { tunnel, end } => UplinkAction::Control { tunnel, end },
         Header::Data {
             session, ns, frame, ..
         } => {
@@ -200,7 +200,7 @@ pub fn classify(
             };
             table.session(index).shared.note_received(now_ms);
             let verdict = classify_data(table, policy, (id, index), (ns, now_ms), frame, datagram);
-            verdict.unwrap_or_else(|reason| dropped(table, policy, index, reason))
+            verdict.unwrap_or_else(|reason| count_and_drop(table, policy, index, reason))
         }
     }
 }
@@ -208,68 +208,73 @@ pub fn classify(
 /// As [`classify`], if the datagram belongs to a static pseudowire. Any shard may handle it.
 pub fn classify_static(
     table: &mut ForwardingTable,
-    policy: &Policy,
+    policy: &ShardPolicy,
     (from, to): (SocketAddr, IpAddr),
     datagram: &mut [u8],
     now_ms: u64,
-) -> Option<Uplink> {
+) -> Option<UplinkAction> {
     let (tunnel, session) = table.circuits().find_static(from, to, datagram)?;
     let index = table.find_session_again(tunnel.get(), session.get())?;
     let verdict = classify_pseudowire(table, policy, (tunnel, index), now_ms, datagram);
-    Some(verdict.unwrap_or_else(|reason| dropped(table, policy, index, reason)))
+    Some(verdict.unwrap_or_else(|reason| count_and_drop(table, policy, index, reason)))
 }
 
-/// Like [`classify`], for an [`Uplink::Anchored`] frame that another node has forwarded here. `ids` are the
+/// Like [`classify`], for an [`UplinkAction::Anchored`] frame that another node has forwarded here. `ids` are the
 /// local IDs of its tunnel and session.
-pub fn classify_passed(
+pub fn classify_forwarded(
     table: &mut ForwardingTable,
-    policy: &Policy,
+    policy: &ShardPolicy,
     ids: (u16, u16),
     frame: &mut [u8],
     now_ms: u64,
-) -> Uplink {
+) -> UplinkAction {
     let Some(index) = table.find_session_again(ids.0, ids.1) else {
-        return Uplink::Drop(DropReason::UnknownSession);
+        return UplinkAction::Drop(DropReason::UnknownSession);
     };
     let session = table.session(index);
     let tunnel = table.tunnel_of(session).id;
     if !session.encrypted || !table.is_anchor(session) || tunnel.shard(policy.shards) != policy.shard {
-        return Uplink::Drop(DropReason::PassAstray);
+        return UplinkAction::Drop(DropReason::PassAstray);
     }
     session.shared.note_received(now_ms);
     let verdict = classify_frame(table, policy, (tunnel, index), now_ms, 0..frame.len(), frame);
-    verdict.unwrap_or_else(|reason| dropped(table, policy, index, reason))
+    verdict.unwrap_or_else(|reason| count_and_drop(table, policy, index, reason))
 }
 
-fn dropped(table: &ForwardingTable, policy: &Policy, index: u32, reason: DropReason) -> Uplink {
+fn count_and_drop(
+    table: &ForwardingTable,
+    policy: &ShardPolicy,
+    index: u32,
+    reason: DropReason,
+) -> UplinkAction {
     table.session(index).shared.count_drop(policy.shard, reason);
-    Uplink::Drop(reason)
+    UplinkAction::Drop(reason)
 }
 
 /// Classifies a frame of a session that is not in the table.
-fn classify_unknown(tunnel: TunnelId, session: u16, frame: Range<usize>, datagram: &[u8]) -> Uplink {
+fn classify_unknown(tunnel: TunnelId, session: u16, frame: Range<usize>, datagram: &[u8]) -> UplinkAction {
     let begins = ppp_protocol(&datagram[frame.clone()]).is_ok_and(|(protocol, at)| {
         protocol >= PPP_FIRST_CONTROL && datagram[frame.start + at] == PPP_REQUEST
     });
     match SessionId::new(session).filter(|_| begins) {
-        Some(session) => Uplink::Early {
+        Some(session) => UplinkAction::Early {
             tunnel,
             session,
             frame,
         },
-        None => Uplink::Drop(DropReason::UnknownSession),
+        None => UplinkAction::Drop(DropReason::UnknownSession),
     }
 }
 
 /// Classifies a data message of a known L2TPv2 session.
 fn classify_data(
     table: &mut ForwardingTable,
-    policy: &Policy,
+    policy: &ShardPolicy,
     (tunnel, index): (TunnelId, u32),
     (ns, now_ms): (Option<u16>, u64),
     frame: Range<usize>,
     datagram: &mut [u8],
-) -> Result<Uplink, DropReason> {
+) -> Result<UplinkAction, DropReason> {
     let session = table.session_mut(index);
     match ns {
         Some(ns) if !session.receive.accept(ns) => return Err(DropReason::SequenceOld),
@@ -277,7 +282,7 @@ fn classify_data(
         Some(_) | None => {}
     }
     if let Some(to) = session.shared.onward() {
-        return Ok(Uplink::Onward {
+        return Ok(UplinkAction::Onward {
             session: index,
             to,
             frame,
@@ -289,11 +294,11 @@ fn classify_data(
 /// Classifies a data message of a known L2TPv3 session.
 fn classify_pseudowire(
     table: &mut ForwardingTable,
-    policy: &Policy,
+    policy: &ShardPolicy,
     (tunnel, index): (TunnelId, u32),
     now_ms: u64,
     datagram: &mut [u8],
-) -> Result<Uplink, DropReason> {
+) -> Result<UplinkAction, DropReason> {
     let id = table.session(index).id;
     let circuit = table.circuits().get((tunnel, id));
     let (is_ethernet, previous_cookie) = (
@@ -301,7 +306,7 @@ fn classify_pseudowire(
         circuit.and_then(|circuit| circuit.entry.previous_cookie),
     );
     let wire = table
-        .wire_mut(tunnel.get(), id.get())
+        .v3_state_mut(tunnel.get(), id.get())
         .ok_or(DropReason::Version)?;
     let (format, transport) = (wire.pseudowire.receive, wire.pseudowire.transport);
     let number = match (format.read(transport, datagram), previous_cookie) {
@@ -321,7 +326,7 @@ fn classify_pseudowire(
     match session.shared.onward() {
         _ if is_old => Err(DropReason::SequenceOld),
         _ if is_ethernet && !session.open => Err(DropReason::NotOpen),
-        _ if is_ethernet => Ok(Uplink::Ethernet {
+        _ if is_ethernet => Ok(UplinkAction::Ethernet {
             session: index,
             frame,
         }),
@@ -332,7 +337,7 @@ fn classify_pseudowire(
                 frame.start -= ADDRESS_CONTROL.len();
                 datagram[frame.start..][..ADDRESS_CONTROL.len()].copy_from_slice(&ADDRESS_CONTROL);
             }
-            Ok(Uplink::Onward {
+            Ok(UplinkAction::Onward {
                 session: index,
                 to,
                 frame,
@@ -362,12 +367,12 @@ fn decrypt(
 #[inline]
 fn classify_frame(
     table: &mut ForwardingTable,
-    policy: &Policy,
+    policy: &ShardPolicy,
     (tunnel, index): (TunnelId, u32),
     now_ms: u64,
     mut frame: Range<usize>,
     datagram: &mut [u8],
-) -> Result<Uplink, DropReason> {
+) -> Result<UplinkAction, DropReason> {
     let (mut protocol, mut at) = ppp_protocol(&datagram[frame.clone()])?;
     let session = table.session(index);
     match protocol {
@@ -375,7 +380,7 @@ fn classify_frame(
         PPP_IPV4 | PPP_IPV6 if session.encrypted && session.open => return Err(DropReason::Unencrypted),
         PPP_MPPE if session.encrypted => {
             if !decrypt(table, index, now_ms, &mut datagram[frame.start + at..frame.end])? {
-                return Ok(Uplink::Anchored {
+                return Ok(UplinkAction::Anchored {
                     session: index,
                     frame,
                 });
@@ -388,16 +393,16 @@ fn classify_frame(
     let session = table.session(index);
     if protocol == PPP_LCP && session.open && !session.sequencing {
         let start = frame.start + at;
-        let request = lcp_echo::request(&datagram[start..frame.end], session.magics, session.mtu);
+        let request = lcp_echo::parse_request(&datagram[start..frame.end], session.magics, session.mtu);
         if let Some(length) = request {
-            return Ok(Uplink::LcpEcho {
+            return Ok(UplinkAction::LcpEcho {
                 session: index,
                 packet: start..start + length,
             });
         }
     }
     if !matches!(protocol, PPP_IPV4 | PPP_IPV6) {
-        return Ok(Uplink::Ppp {
+        return Ok(UplinkAction::Ppp {
             tunnel,
             session: session.id,
             frame,
@@ -407,7 +412,7 @@ fn classify_frame(
         return Err(DropReason::NotOpen);
     }
     let start = frame.start + at;
-    let view = View::parse(&datagram[start..frame.end])?;
+    let view = IpHeaderView::parse(&datagram[start..frame.end])?;
     if view.source.is_ipv4() != (protocol == PPP_IPV4) {
         return Err(DropReason::MalformedIp);
     }
@@ -417,7 +422,7 @@ fn classify_frame(
         if !session.ipv6 {
             return Err(DropReason::NotOpen);
         }
-        let scope = link_scope::judge(&view, source, destination, octets, || session.gateway());
+        let scope = link_scope::classify(&view, source, destination, octets, || session.gateway());
         let scope = match scope {
             // On a site-to-site tunnel, the remote LNS is the router and the DHCPv6 server.
             Err(DropReason::Guard) if session.shared.is_line() && source.is_unicast_link_local() => {
@@ -428,7 +433,7 @@ fn classify_frame(
         match scope {
             Scope::Beyond => {}
             Scope::Control => {
-                return Ok(Uplink::Ppp {
+                return Ok(UplinkAction::Ppp {
                     tunnel,
                     session: session.id,
                     frame,
@@ -437,7 +442,7 @@ fn classify_frame(
             Scope::Gateway => {
                 let on_link = source.is_unicast_link_local() || source.is_unspecified();
                 return (on_link || table.may_send_from(session, view.source))
-                    .then_some(Uplink::Echo {
+                    .then_some(UplinkAction::Echo {
                         session: index,
                         packet,
                     })
@@ -455,7 +460,7 @@ fn classify_frame(
         }
         let shared = &session.shared;
         shared.count_drop(policy.shard, DropReason::SourceAddress);
-        return Ok(Uplink::ForeignSource {
+        return Ok(UplinkAction::ForeignSource {
             session: index,
             packet,
         });
@@ -464,7 +469,7 @@ fn classify_frame(
         // No interface has this address, but link monitors ping it.
         let echo = icmp::is_echo_request(octets, &view, own);
         return echo
-            .then_some(Uplink::Echo {
+            .then_some(UplinkAction::Echo {
                 session: index,
                 packet,
             })
@@ -480,7 +485,7 @@ fn classify_frame(
     if !policy.has_tun {
         let echo = icmp::is_echo_request(octets, &view, policy.own_address);
         return echo
-            .then_some(Uplink::Echo {
+            .then_some(UplinkAction::Echo {
                 session: index,
                 packet,
             })
@@ -489,7 +494,7 @@ fn classify_frame(
     if session.mss_clamp {
         mss::clamp(octets, &view, session.mtu);
     }
-    Ok(Uplink::Packet {
+    Ok(UplinkAction::Packet {
         session: index,
         packet,
     })
@@ -498,7 +503,7 @@ fn classify_frame(
 /// Returns `reason`, or the harmless `LinkScope` for IPv4 broadcast and multicast. Clients routinely
 /// broadcast DHCP, name lookups and service discovery, even from 0.0.0.0 or another interface's address, so
 /// these drops indicate no fault.
-fn unless_broadcast(view: &View, reason: DropReason) -> DropReason {
+fn unless_broadcast(view: &IpHeaderView, reason: DropReason) -> DropReason {
     match view.destination {
         IpAddr::V4(to) if to.is_broadcast() || to.is_multicast() => DropReason::LinkScope,
         _ => reason,
@@ -523,7 +528,7 @@ fn ppp_protocol(frame: &[u8]) -> Result<(u16, usize), DropReason> {
 
 /// Returns whether the packet is addressed to a local tunnel endpoint (S-100). If that address is also the
 /// node's address inside the sessions, only L2TP traffic matches.
-fn is_recursion(table: &ForwardingTable, policy: &Policy, view: &View, packet: &[u8]) -> bool {
+fn is_recursion(table: &ForwardingTable, policy: &ShardPolicy, view: &IpHeaderView, packet: &[u8]) -> bool {
     if !table.is_endpoint(view.destination) {
         return false;
     }

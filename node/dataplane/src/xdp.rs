@@ -26,10 +26,10 @@ use super::split_map::SplitMap;
 use super::table::{ForwardingTable, Session};
 pub use circuits::CircuitKey;
 use circuits::Circuits;
-use filter_lists::Lists;
-pub use filter_lists::{List, XdpRule};
+use filter_lists::RuleLists;
+pub use filter_lists::{RuleList, XdpRule};
 use flow_entry::key;
-pub use flow_entry::{Ends6, Extras, FlowEntry, OUTER6, VERSION_3, Ways};
+pub use flow_entry::{FlowEntry, FlowEntryPair, Ipv6Endpoints, OUTER6, V3HeaderFields, VERSION_3};
 
 mod circuits;
 mod filter_lists;
@@ -61,13 +61,13 @@ impl Capacity {
 
 /// Map value that sends a packet to the slow path. Without such an entry, the lookup could match a shorter
 /// prefix of another session.
-pub const SLOW: u32 = u32::MAX;
+pub const SLOW_PATH: u32 = u32::MAX;
 
 /// One update to the XDP maps. Updates must be applied in order.
 #[derive(Clone, Debug)]
-pub enum Change {
+pub enum MapUpdate {
     /// Writes a session's flow entries to a pair of slots, whose counters then belong to that session.
-    Write(Box<Ways>, Arc<SessionShared>),
+    Write(Box<FlowEntryPair>, Arc<SessionShared>),
     /// Maps the local tunnel and session IDs, in wire format, to the upstream slot. `None` removes the key.
     Ids([u8; 4], Option<u32>),
     /// Maps a subscriber's address to the downstream slot.
@@ -77,39 +77,39 @@ pub enum Change {
     /// Maps a key of an Ethernet pseudowire to its slot.
     Circuit(CircuitKey, Option<u32>),
     /// No key points to this pair any more. It can be reused once no in-flight packet uses it
-    /// ([`Plan::free`]).
+    /// ([`XdpPlanner::free`]).
     Retire(u32, Arc<SessionShared>),
     /// Writes filter rules to the list with this index.
-    List(u32, Box<List>),
+    List(u32, Box<RuleList>),
     /// Maps a filter set, direction and address family to a rule list. List 0 sends all packets to the slow
     /// path.
     Filters(u32, u32),
-    /// Like [`Change::Retire`], for a rule list ([`Plan::free_list`]).
+    /// Like [`MapUpdate::Retire`], for a rule list ([`XdpPlanner::free_list`]).
     RetireList(u32),
     /// Replaces the set of protected addresses.
     Protected(Arc<Protected>),
 }
 
 #[derive(Debug)]
-struct Taken {
+struct InstalledSession {
     pair: u32,
-    /// See [`Ways::digest`].
+    /// See [`FlowEntryPair::digest`].
     digest: u64,
     shared: Arc<SessionShared>,
 }
 
 /// Keeps a copy of the forwarding table, and translates its updates into XDP map updates.
 #[derive(Debug)]
-pub struct Plan {
+pub struct XdpPlanner {
     table: ForwardingTable,
     /// The L2TP listen port, which is the same on all addresses.
     port: u16,
     /// The sessions on the fast path, by local IDs.
-    taken: SplitMap<u32, Taken>,
+    taken: SplitMap<u32, InstalledSession>,
     /// This host's own addresses and the other protected prefixes. The kernel does not route them to a
     /// subscriber, even if the subscriber's prefix covers them.
     ours: BTreeSet<IpNet>,
-    lists: Lists,
+    lists: RuleLists,
     circuits: Circuits,
     /// Eligible sessions that are temporarily forced onto the slow path.
     left_out: Vec<SessionIds>,
@@ -119,19 +119,19 @@ pub struct Plan {
     overflows: u64,
     unused: Vec<u32>,
     next: u32,
-    changes: Vec<Change>,
+    changes: Vec<MapUpdate>,
 }
 
 /// The map keys that an update may affect. Each address and prefix records the slot that it pointed to before
 /// the update, so the planner needs no copy of the kernel's maps.
 #[derive(Debug, Default)]
-struct Names {
+struct AffectedKeys {
     sessions: BTreeSet<SessionIds>,
     addresses: BTreeMap<Ipv4Addr, Option<u32>>,
     prefixes: BTreeMap<IpNet, Option<u32>>,
 }
 
-impl Plan {
+impl XdpPlanner {
     /// Creates the planner for a node that listens at `listen`.
     pub fn new(listen: &[SocketAddr], capacity: Capacity) -> Self {
         Self {
@@ -139,7 +139,7 @@ impl Plan {
             port: listen.first().map_or(0, SocketAddr::port),
             taken: SplitMap::default(),
             ours: BTreeSet::new(),
-            lists: Lists::default(),
+            lists: RuleLists::default(),
             circuits: Circuits::default(),
             left_out: Vec::new(),
             capacity,
@@ -182,9 +182,9 @@ impl Plan {
     }
 
     /// Tries to install up to `most` of the sessions that are waiting for slots.
-    pub fn take_waiting(&mut self, most: usize) -> Vec<Change> {
-        let names = self.names_of(self.waiting.iter().take(most).copied().collect());
-        self.follow(names)
+    pub fn take_waiting(&mut self, most: usize) -> Vec<MapUpdate> {
+        let names = self.keys_of(self.waiting.iter().take(most).copied().collect());
+        self.reconcile(names)
     }
 
     /// Makes a retired rule list available for reuse.
@@ -193,34 +193,34 @@ impl Plan {
     }
 
     /// Applies a forwarding table update and returns the resulting map updates.
-    pub fn apply(&mut self, update: TableUpdate) -> Vec<Change> {
-        let mut names = self.names_of(self.concerned(&update));
+    pub fn apply(&mut self, update: TableUpdate) -> Vec<MapUpdate> {
+        let mut names = self.keys_of(self.affected_sessions(&update));
         match &update {
-            TableUpdate::Session(entry) => self.note(
+            TableUpdate::Session(entry) => self.record_current_slots(
                 &mut names,
                 entry.address,
                 entry.routes.iter().map(|route| route.net),
             ),
-            TableUpdate::Protected(protected) => self.protect(protected, &mut names),
+            TableUpdate::Protected(protected) => self.update_protected(protected, &mut names),
             TableUpdate::Filters(number, set) => self.lists.replace(*number, set, &mut self.changes),
             _ => {}
         }
         self.table.apply(update);
-        self.follow(names)
+        self.reconcile(names)
     }
 
     /// Replaces the set of sessions that are forced onto the slow path. `sessions` must be sorted.
-    pub fn leave_out(&mut self, sessions: &[SessionIds]) -> Vec<Change> {
+    pub fn leave_out(&mut self, sessions: &[SessionIds]) -> Vec<MapUpdate> {
         if sessions == self.left_out {
             return Vec::new();
         }
         let before = std::mem::replace(&mut self.left_out, sessions.to_vec());
-        let names = self.names_of(before.into_iter().chain(sessions.iter().copied()).collect());
-        self.follow(names)
+        let names = self.keys_of(before.into_iter().chain(sessions.iter().copied()).collect());
+        self.reconcile(names)
     }
 
-    fn protect(&mut self, protected: &Arc<Protected>, names: &mut Names) {
-        self.changes.push(Change::Protected(protected.clone()));
+    fn update_protected(&mut self, protected: &Arc<Protected>, names: &mut AffectedKeys) {
+        self.changes.push(MapUpdate::Protected(protected.clone()));
         for net in self.ours.symmetric_difference(protected.nets()) {
             names.prefixes.insert(*net, self.slot_of_prefix(*net));
             if let IpNet::V4(net) = net {
@@ -232,11 +232,11 @@ impl Plan {
         self.ours.clone_from(protected.nets());
     }
 
-    fn follow(&mut self, names: Names) -> Vec<Change> {
+    fn reconcile(&mut self, names: AffectedKeys) -> Vec<MapUpdate> {
         let retired: Vec<_> = names
             .sessions
             .iter()
-            .filter_map(|session| self.settle(*session))
+            .filter_map(|session| self.reconcile_session(*session))
             .collect();
         let prefixes = names.prefixes.into_iter().filter_map(|(prefix, before)| {
             let slot = self.slot_of_prefix(prefix);
@@ -247,23 +247,23 @@ impl Plan {
         // address, and never a session with a shorter prefix.
         held.sort_by_key(|(prefix, _)| Reverse(prefix.prefix_len()));
         gone.sort_by_key(|(prefix, _)| prefix.prefix_len());
-        let change = |(prefix, slot)| Change::Prefix(prefix, slot);
+        let change = |(prefix, slot)| MapUpdate::Prefix(prefix, slot);
         self.changes.extend(held.into_iter().map(change));
         for (address, before) in names.addresses {
             let slot = self.slot_of_address(address);
             self.changes
-                .extend((slot != before).then_some(Change::Address(address, slot)));
+                .extend((slot != before).then_some(MapUpdate::Address(address, slot)));
         }
         self.changes.extend(gone.into_iter().map(change));
         let retired = retired
             .into_iter()
-            .map(|taken| Change::Retire(taken.pair, taken.shared));
+            .map(|taken| MapUpdate::Retire(taken.pair, taken.shared));
         self.changes.extend(retired);
         std::mem::take(&mut self.changes)
     }
 
     /// Returns the sessions that `update` affects.
-    fn concerned(&self, update: &TableUpdate) -> BTreeSet<SessionIds> {
+    fn affected_sessions(&self, update: &TableUpdate) -> BTreeSet<SessionIds> {
         match update {
             TableUpdate::Session(entry) => BTreeSet::from([(entry.tunnel, entry.session)]),
             TableUpdate::RemoveSession(tunnel, session) | TableUpdate::Onward((tunnel, session), _) => {
@@ -293,20 +293,25 @@ impl Plan {
         Some(self.table.session(index))
     }
 
-    fn names_of(&self, sessions: BTreeSet<SessionIds>) -> Names {
-        let mut names = Names::default();
+    fn keys_of(&self, sessions: BTreeSet<SessionIds>) -> AffectedKeys {
+        let mut names = AffectedKeys::default();
         for session in sessions.iter().filter_map(|ids| self.find(*ids)) {
-            self.note(&mut names, session.address, session.routes.iter().copied());
+            self.record_current_slots(&mut names, session.address, session.routes.iter().copied());
         }
-        Names { sessions, ..names }
+        AffectedKeys { sessions, ..names }
     }
 
     /// Records the slots that these keys currently point to. Must be called before the table changes.
-    fn note(&self, names: &mut Names, address: Option<Ipv4Addr>, routes: impl Iterator<Item = IpNet>) {
+    fn record_current_slots(
+        &self,
+        names: &mut AffectedKeys,
+        address: Option<Ipv4Addr>,
+        routes: impl Iterator<Item = IpNet>,
+    ) {
         names
             .addresses
             .extend(address.map(|address| (address, self.slot_of_address(address))));
-        for prefix in routes.map(|net| net.trunc()).chain(address.map(host)) {
+        for prefix in routes.map(|net| net.trunc()).chain(address.map(host_prefix)) {
             names
                 .prefixes
                 .entry(prefix)
@@ -316,11 +321,11 @@ impl Plan {
 
     /// Installs, replaces or removes the session's flow entries as needed. Returns the previous slots if they
     /// must be retired.
-    fn settle(&mut self, ids: SessionIds) -> Option<Taken> {
+    fn reconcile_session(&mut self, ids: SessionIds) -> Option<InstalledSession> {
         let key = key(ids);
         let is_left_out = self.left_out.binary_search(&ids).is_ok();
         let wanted = self.find(ids).filter(|_| !is_left_out).and_then(|session| {
-            let ways = Ways::of(&self.table, session, self.port)?;
+            let ways = FlowEntryPair::for_session(&self.table, session, self.port)?;
             Some((
                 self.circuits.complete(&self.table, session, ways)?,
                 session.shared.clone(),
@@ -334,28 +339,30 @@ impl Plan {
             return None;
         }
         let before = self.taken.remove(&key);
-        let pair = wanted.as_ref().and_then(|_| self.draw());
+        let pair = wanted.as_ref().and_then(|_| self.allocate_pair());
         match wanted.is_some() && pair.is_none() {
             true => self.overflows += u64::from(self.waiting.insert(ids)),
             false => _ = self.waiting.remove(&ids),
         }
         match wanted.zip(pair) {
             Some(((ways, shared), pair)) => {
-                let (digest, ways) = (ways.digest(), ways.at(pair));
-                self.changes.push(Change::Write(Box::new(ways), shared.clone()));
-                self.changes.push(Change::Ids(key.to_be_bytes(), Some(pair * 2)));
+                let (digest, ways) = (ways.digest(), ways.with_pair(pair));
+                self.changes
+                    .push(MapUpdate::Write(Box::new(ways), shared.clone()));
+                self.changes
+                    .push(MapUpdate::Ids(key.to_be_bytes(), Some(pair * 2)));
                 if let Some(circuit) = self.table.circuits().get(ids) {
                     self.circuits.name(circuit, &ways, &mut self.changes);
                 }
-                self.taken.insert(key, Taken { pair, digest, shared });
+                self.taken.insert(key, InstalledSession { pair, digest, shared });
             }
-            None if before.is_some() => self.changes.push(Change::Ids(key.to_be_bytes(), None)),
+            None if before.is_some() => self.changes.push(MapUpdate::Ids(key.to_be_bytes(), None)),
             None => {}
         }
         before.inspect(|taken| self.circuits.forget(taken.pair, &mut self.changes))
     }
 
-    fn draw(&mut self) -> Option<u32> {
+    fn allocate_pair(&mut self) -> Option<u32> {
         if self.taken.len() >= self.capacity.sessions() {
             return None;
         }
@@ -382,25 +389,27 @@ impl Plan {
         self.table
             .routes()
             .owner(address)
-            .filter(|_| !self.ours.contains(&host(address)))
+            .filter(|_| !self.ours.contains(&host_prefix(address)))
             .and_then(|index| self.slot_of(index))
     }
 
     /// Returns the prefix map's value for `prefix`. A subscriber's own address takes precedence over all
-    /// prefixes. It always has a [`SLOW`] entry in the prefix map, because the address lookup can miss while
+    /// prefixes. It always has a [`SLOW_PATH`] entry in the prefix map, because the address lookup can miss while
     /// the session is being updated.
     fn slot_of_prefix(&self, prefix: IpNet) -> Option<u32> {
         let routes = self.table.routes();
         match prefix {
-            _ if self.ours.contains(&prefix) => Some(SLOW),
-            IpNet::V4(net) if net.prefix_len() == 32 && routes.owner(net.network()).is_some() => Some(SLOW),
+            _ if self.ours.contains(&prefix) => Some(SLOW_PATH),
+            IpNet::V4(net) if net.prefix_len() == 32 && routes.owner(net.network()).is_some() => {
+                Some(SLOW_PATH)
+            }
             _ => routes
                 .holder(prefix)
-                .map(|index| self.slot_of(index).unwrap_or(SLOW)),
+                .map(|index| self.slot_of(index).unwrap_or(SLOW_PATH)),
         }
     }
 }
 
-fn host(address: Ipv4Addr) -> IpNet {
+fn host_prefix(address: Ipv4Addr) -> IpNet {
     Ipv4Net::from(address).into()
 }

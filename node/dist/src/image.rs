@@ -12,14 +12,14 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use holdfast_host::command::run;
-use holdfast_host::toolchain::{target_folder, workspace};
+use holdfast_host::toolchain::{target_dir, workspace};
 use holdfast_host::{Error, Result, apt};
 
-use archive::About;
-use layer::Tree;
+use archive::ImageMetadata;
+use layer::FileTree;
 pub use layer::USER;
 
-use crate::package::{licences, time_of};
+use crate::package::{licences, source_date_epoch};
 use crate::release_binary;
 
 const BIRD: &str = "/usr/sbin/bird";
@@ -44,7 +44,7 @@ impl Options {
         let program = release_binary(self.program.as_deref())?;
         let output = self
             .output
-            .unwrap_or_else(|| target_folder().join("image/holdfast.tar"));
+            .unwrap_or_else(|| target_dir().join("image/holdfast.tar"));
         build(&program, &self.name, &output)?;
         println!("{}", output.display());
         Ok(ExitCode::SUCCESS)
@@ -59,12 +59,12 @@ pub fn build(program: &Path, name: &str, output: &Path) -> Result<()> {
     let work = tempfile::tempdir_in(folder).map_err(|source| Error::io(folder, source))?;
     let stripped = work.path().join("holdfast");
     run(Command::new("strip").arg("-o").arg(&stripped).arg(program))?;
-    let time = time_of(workspace())?;
+    let time = source_date_epoch(workspace())?;
     let created = run(Command::new("date").args(["-u", "-d", &format!("@{time}"), "+%Y-%m-%dT%H:%M:%SZ"]))?;
     let seconds = time
         .parse()
         .map_err(|_| Error::unmet(format!("SOURCE_DATE_EPOCH: {time:?} is not a number")))?;
-    let about = About {
+    let about = ImageMetadata {
         name,
         title: "Holdfast",
         version: env!("CARGO_PKG_VERSION"),
@@ -75,14 +75,14 @@ pub fn build(program: &Path, name: &str, output: &Path) -> Result<()> {
         time: seconds,
         created: created.trim(),
     };
-    let layer = tree(&stripped)?.archive(seconds);
+    let layer = image_files(&stripped)?.archive(seconds);
     let written = layer.and_then(|layer| archive::write(output, &about, &layer));
     written.map_err(|source| Error::io(output, source))
 }
 
-fn tree(program: &Path) -> Result<Tree> {
+fn image_files(program: &Path) -> Result<FileTree> {
     let libraries = licences::libraries(workspace())?;
-    let mut tree = Tree::default();
+    let mut tree = FileTree::default();
     let mut parts = tree.program("usr/bin/holdfast", program, true)?;
     for name in ["bird", "birdc"] {
         let from = Path::new(BIRD).with_file_name(name);
@@ -107,7 +107,7 @@ fn tree(program: &Path) -> Result<Tree> {
     tree.text("usr/share/doc/holdfast/LICENCES", licences::texts(&libraries));
     tree.text(
         "usr/share/doc/holdfast/bill-of-materials.cdx.json",
-        sbom::of(&libraries, &parts)?,
+        sbom::generate(&libraries, &parts)?,
     );
     Ok(tree)
 }

@@ -1,5 +1,5 @@
-//! Builds the Debian package and the container image. `cargo build-package` and `cargo build-image` run this crate, and the
-//! testbed calls it as a library.
+//! Builds the Debian package and the container image. `cargo build-package` and `cargo build-image` run this
+//! crate, and the testbed calls it as a library.
 //!
 //! This crate is internal to Holdfast. It is not a library, and its API may change in any release.
 

@@ -10,14 +10,14 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use holdfast_host::command::run;
-use holdfast_host::toolchain::{target_folder, workspace};
+use holdfast_host::toolchain::{target_dir, workspace};
 use holdfast_host::{Error, Result, apt};
 
 use crate::release_binary;
 
 /// The oldest glibc version that the package must support, which is that of Debian 12. Ubuntu 24.04 and
 /// Debian 13 have later versions.
-const OLDEST_LIBRARY: (u32, u32) = (2, 36);
+const OLDEST_GLIBC: (u32, u32) = (2, 36);
 
 /// Options of `package`.
 #[derive(Debug, clap::Args)]
@@ -37,7 +37,7 @@ impl Options {
     /// Builds the package and prints its path.
     pub fn run(self) -> std::result::Result<ExitCode, Box<dyn std::error::Error>> {
         let program = release_binary(self.program.as_deref())?;
-        let folder = self.output.unwrap_or_else(|| target_folder().join("package"));
+        let folder = self.output.unwrap_or_else(|| target_dir().join("package"));
         let package = build(&program, &self.version, &folder)?;
         println!("{}", package.display());
         Ok(ExitCode::SUCCESS)
@@ -53,13 +53,13 @@ pub fn build(program: &Path, version: &str, folder: &Path) -> Result<PathBuf> {
     let sources = workspace();
     layout::lay_out(&root, sources, program)?;
     licences::write(sources, &root.join("usr/share/doc/holdfast"))?;
-    let time = time_of(sources)?;
+    let time = source_date_epoch(sources)?;
     layout::write_changelog(&root, version, &time)?;
-    let libraries = libraries(work.path(), &root.join("usr/bin/holdfast"))?;
+    let libraries = shared_library_depends(work.path(), &root.join("usr/bin/holdfast"))?;
     let architecture = run(Command::new("dpkg").arg("--print-architecture"))?
         .trim()
         .to_owned();
-    layout::finish(&root, sources, version, &architecture, &libraries)?;
+    layout::write_control_files(&root, sources, version, &architecture, &libraries)?;
     let package = folder.join(format!("holdfast_{version}_{architecture}.deb"));
     run(Command::new("dpkg-deb")
         .env("SOURCE_DATE_EPOCH", time)
@@ -70,7 +70,7 @@ pub fn build(program: &Path, version: &str, folder: &Path) -> Result<PathBuf> {
 
 /// Returns the timestamp for reproducible builds, in Unix seconds: `SOURCE_DATE_EPOCH`, or else the time of
 /// the last commit.
-pub fn time_of(sources: &Path) -> Result<String> {
+pub fn source_date_epoch(sources: &Path) -> Result<String> {
     if let Ok(time) = std::env::var("SOURCE_DATE_EPOCH") {
         return Ok(time);
     }
@@ -83,7 +83,7 @@ pub fn time_of(sources: &Path) -> Result<String> {
 
 /// Returns the `Depends:` list for the binary's shared libraries, with the minimum versions that its symbols
 /// need.
-fn libraries(work: &Path, program: &Path) -> Result<String> {
+fn shared_library_depends(work: &Path, program: &Path) -> Result<String> {
     // dpkg-shlibdeps must run inside a source package.
     let control = work.join("debian/control");
     let written =
@@ -95,8 +95,8 @@ fn libraries(work: &Path, program: &Path) -> Result<String> {
         .current_dir(work))?;
     let depends = said.lines().find_map(|line| line.strip_prefix("shlibs:Depends="));
     let depends = depends.ok_or_else(|| Error::unmet("dpkg-shlibdeps reported no dependencies"))?;
-    match library_version(depends) {
-        Some(version) if version > OLDEST_LIBRARY => println!(
+    match required_glibc(depends) {
+        Some(version) if version > OLDEST_GLIBC => println!(
             "note: this build needs libc6 {}.{}, which Debian 12 does not have; build the package on \
              Debian 12 so that it installs there and on later releases",
             version.0, version.1
@@ -107,7 +107,7 @@ fn libraries(work: &Path, program: &Path) -> Result<String> {
 }
 
 /// Returns the glibc version that `Depends:` requires.
-fn library_version(depends: &str) -> Option<(u32, u32)> {
+fn required_glibc(depends: &str) -> Option<(u32, u32)> {
     let (_, rest) = depends.split_once("libc6 (>= ")?;
     let (major, rest) = rest.split_once('.')?;
     let minor: String = rest.chars().take_while(char::is_ascii_digit).collect();
@@ -119,11 +119,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_c_librarys_version_is_compared_by_numbers() {
-        let version = |depends| library_version(depends).expect("libc6 is named");
+    fn glibc_versions_are_compared_numerically() {
+        let version = |depends| required_glibc(depends).expect("libc6 is named");
         assert_eq!(version("libc6 (>= 2.34), libgcc-s1 (>= 4.2)"), (2, 34));
-        assert!(version("libgcc-s1 (>= 3), libc6 (>= 2.4)") < OLDEST_LIBRARY);
-        assert!(version("libc6 (>= 2.39)") > OLDEST_LIBRARY);
-        assert_eq!(library_version("libgcc-s1 (>= 4.2)"), None);
+        assert!(version("libgcc-s1 (>= 3), libc6 (>= 2.4)") < OLDEST_GLIBC);
+        assert!(version("libc6 (>= 2.39)") > OLDEST_GLIBC);
+        assert_eq!(required_glibc("libgcc-s1 (>= 4.2)"), None);
     }
 }

@@ -44,7 +44,7 @@ pub fn read(files: &mut Files<'_, '_>, draft: &mut Draft) -> Result<(), SourceEr
         modules: Modules::default(),
     };
     reader.modules();
-    reader.implied();
+    reader.note_implied_behaviour();
     reader.tunnels();
     reader.ppp();
     let families = reader.login();
@@ -55,7 +55,7 @@ pub fn read(files: &mut Files<'_, '_>, draft: &mut Draft) -> Result<(), SourceEr
     reader.users(files, &limits, gateways)?;
     let Reader { settings, draft, .. } = reader;
     for (section, setting) in settings.into_rest() {
-        unsupported::note(&section, setting, draft);
+        unsupported::note_option(&section, setting, draft);
     }
     Ok(())
 }

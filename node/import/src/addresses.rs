@@ -10,7 +10,7 @@ use super::draft::Item;
 use super::source::Origin;
 
 /// The shortest prefix length that a pool allows.
-const SHORTEST: u8 = 10;
+const PREFIX_LENGTH_MIN: u8 = 10;
 
 /// An inclusive address range from one line of the old configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,13 +21,13 @@ pub struct Range {
 }
 
 /// Parses `192.0.2.0/24` as the range from the given address to the end of its network.
-pub fn with_length(text: &str) -> Option<(Ipv4Addr, Ipv4Addr)> {
+pub fn parse_cidr_range(text: &str) -> Option<(Ipv4Addr, Ipv4Addr)> {
     let net: Ipv4Net = text.parse().ok()?;
     Some((net.addr(), net.broadcast()))
 }
 
 /// Parses a range of the form `192.0.2.10-200`.
-pub fn to_last_octet(text: &str) -> Option<(Ipv4Addr, Ipv4Addr)> {
+pub fn parse_last_octet_range(text: &str) -> Option<(Ipv4Addr, Ipv4Addr)> {
     let (first, last) = text.split_once('-')?;
     let (first, last): (Ipv4Addr, u8) = (first.parse().ok()?, last.parse().ok()?);
     let [a, b, c, d] = first.octets();
@@ -52,11 +52,14 @@ pub fn prefixes(mut ranges: Vec<Range>, gateway: Option<Ipv4Addr>) -> (Vec<Item>
     }
     let (mut items, mut lost) = (Vec::new(), 0);
     for range in joined {
-        for prefix in cover(range.first, range.last, gateway) {
+        for prefix in covering_prefixes(range.first, range.last, gateway) {
             let ends = [prefix.network(), prefix.broadcast()];
             let inside = |address: &Ipv4Addr| (range.first..=range.last).contains(address);
             if prefix.prefix_len() < 31 {
-                lost += ends.iter().filter(|end| inside(end) && !is_odd(**end)).count() as u64;
+                lost += ends
+                    .iter()
+                    .filter(|end| inside(end) && !ends_in_0_or_255(**end))
+                    .count() as u64;
             }
             items.push(Item::new(Value::from(prefix.to_string()), range.origin.clone()));
         }
@@ -64,7 +67,7 @@ pub fn prefixes(mut ranges: Vec<Range>, gateway: Option<Ipv4Addr>) -> (Vec<Item>
     (items, lost)
 }
 
-fn cover(first: Ipv4Addr, last: Ipv4Addr, gateway: Option<Ipv4Addr>) -> Vec<Ipv4Net> {
+fn covering_prefixes(first: Ipv4Addr, last: Ipv4Addr, gateway: Option<Ipv4Addr>) -> Vec<Ipv4Net> {
     let around = Ipv4Net::new_assert(first, common_length(first, last)).trunc();
     let is_outside = |address: &Ipv4Addr| around.contains(address) && !(first..=last).contains(address);
     let ends = [Some(around.network()), Some(around.broadcast()), gateway];
@@ -77,7 +80,7 @@ fn cover(first: Ipv4Addr, last: Ipv4Addr, gateway: Option<Ipv4Addr>) -> Vec<Ipv4
     } else {
         (first, last)
     };
-    Ipv4Subnets::new(from, to, SHORTEST).collect()
+    Ipv4Subnets::new(from, to, PREFIX_LENGTH_MIN).collect()
 }
 
 /// Returns the length of the longest prefix that contains both addresses.
@@ -86,7 +89,7 @@ fn common_length(first: Ipv4Addr, last: Ipv4Addr) -> u8 {
 }
 
 /// Returns whether the address ends in .0 or .255. Operators do not expect such addresses to be assigned.
-fn is_odd(address: Ipv4Addr) -> bool {
+fn ends_in_0_or_255(address: Ipv4Addr) -> bool {
     matches!(address.octets()[3], 0 | 255)
 }
 
@@ -106,7 +109,7 @@ mod tests {
         Range { first, last, origin }
     }
 
-    fn of(ranges: &[(&str, &str)], gateway: Option<&str>) -> (Vec<String>, u64) {
+    fn convert_ranges(ranges: &[(&str, &str)], gateway: Option<&str>) -> (Vec<String>, u64) {
         let gateway = gateway.map(|text| text.parse().expect("an address"));
         let ranges = ranges.iter().map(|(first, last)| range(first, last)).collect();
         let (items, lost) = prefixes(ranges, gateway);
@@ -117,12 +120,18 @@ mod tests {
     #[test]
     fn ranges_become_prefixes() {
         let one = |text: &str| (vec![text.to_owned()], 0);
-        assert_eq!(of(&[("192.0.2.0", "192.0.2.255")], None), one("192.0.2.0/24"));
+        assert_eq!(
+            convert_ranges(&[("192.0.2.0", "192.0.2.255")], None),
+            one("192.0.2.0/24")
+        );
         // The range omits the network address and the gateway.
         let range = ("192.168.0.2", "192.168.0.255");
-        assert_eq!(of(&[range], Some("192.168.0.1")), one("192.168.0.0/24"));
         assert_eq!(
-            of(&[("192.168.0.1", "192.168.0.254")], None),
+            convert_ranges(&[range], Some("192.168.0.1")),
+            one("192.168.0.0/24")
+        );
+        assert_eq!(
+            convert_ranges(&[("192.168.0.1", "192.168.0.254")], None),
             one("192.168.0.0/24")
         );
         // Adjacent and overlapping ranges are merged.
@@ -131,11 +140,11 @@ mod tests {
             ("10.0.0.0", "10.0.0.127"),
             ("10.0.0.7", "10.0.0.7"),
         ];
-        assert_eq!(of(&halves, None), one("10.0.0.0/24"));
-        let (prefixes, lost) = of(&[("192.0.2.10", "192.0.2.19")], None);
+        assert_eq!(convert_ranges(&halves, None), one("10.0.0.0/24"));
+        let (prefixes, lost) = convert_ranges(&[("192.0.2.10", "192.0.2.19")], None);
         assert_eq!(prefixes, ["192.0.2.10/31", "192.0.2.12/30", "192.0.2.16/30"]);
         assert_eq!(lost, 4);
-        let (prefixes, _) = of(&[("10.0.0.0", "10.255.255.255")], None);
+        let (prefixes, _) = convert_ranges(&[("10.0.0.0", "10.255.255.255")], None);
         assert_eq!(
             prefixes,
             ["10.0.0.0/10", "10.64.0.0/10", "10.128.0.0/10", "10.192.0.0/10"]
@@ -143,18 +152,18 @@ mod tests {
     }
 
     #[test]
-    fn ways_to_write_a_range() {
+    fn both_range_syntaxes_are_parsed() {
         let ends = |ends: Option<(Ipv4Addr, Ipv4Addr)>| ends.map(|(first, last)| format!("{first} {last}"));
         assert_eq!(
-            ends(with_length("10.0.0.5/24")).as_deref(),
+            ends(parse_cidr_range("10.0.0.5/24")).as_deref(),
             Some("10.0.0.5 10.0.0.255")
         );
         assert_eq!(
-            ends(to_last_octet("10.0.0.5-9")).as_deref(),
+            ends(parse_last_octet_range("10.0.0.5-9")).as_deref(),
             Some("10.0.0.5 10.0.0.9")
         );
         for wrong in ["10.0.0.9-5", "10.0.0.9-256", "10.0.0.9", "x-1"] {
-            assert_eq!(to_last_octet(wrong), None, "{wrong}");
+            assert_eq!(parse_last_octet_range(wrong), None, "{wrong}");
         }
     }
 
@@ -162,7 +171,7 @@ mod tests {
         #[test]
         fn prefixes_hold_every_address_of_a_range(first: u32, length in 0..70_000_u32) {
             let last = first.saturating_add(length);
-            let prefixes = cover(first.into(), last.into(), None);
+            let prefixes = covering_prefixes(first.into(), last.into(), None);
             for address in [first, first + length.min(last - first) / 2, last] {
                 prop_assert!(prefixes.iter().any(|prefix| prefix.contains(&Ipv4Addr::from(address))));
             }

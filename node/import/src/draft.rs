@@ -3,7 +3,7 @@
 
 use toml_edit::Value;
 
-use super::notes::{Kind, Left};
+use super::notes::{ImportNote, NoteKind};
 use super::source::Origin;
 
 /// The sections in output order. The flag is true for an array of tables.
@@ -75,7 +75,7 @@ pub struct DraftTable {
 pub struct Draft {
     /// The order matters only among the tables of one array.
     pub tables: Vec<DraftTable>,
-    left: Vec<Left>,
+    left: Vec<ImportNote>,
     /// Sections that are written as comments, ready to be used.
     pub suggestions: Vec<String>,
 }
@@ -179,18 +179,18 @@ impl Draft {
     /// Adds a note on a line that is not converted, or only in part, with no effect on subscribers or
     /// billing.
     pub fn leave(&mut self, origin: Origin, why: impl Into<String>) {
-        let (kind, why) = (Kind::Unused, why.into());
-        self.left.push(Left { kind, origin, why });
+        let (kind, why) = (NoteKind::Unused, why.into());
+        self.left.push(ImportNote { kind, origin, why });
     }
 
     /// Notes a difference that subscribers, RADIUS servers or billing can notice. These notes are shown first.
     pub fn warn(&mut self, origin: Origin, why: impl Into<String>) {
-        let (kind, why) = (Kind::Change, why.into());
-        self.left.push(Left { kind, origin, why });
+        let (kind, why) = (NoteKind::Change, why.into());
+        self.left.push(ImportNote { kind, origin, why });
     }
 
     /// Returns the notes added so far.
-    pub fn left(&self) -> &[Left] {
+    pub fn left(&self) -> &[ImportNote] {
         &self.left
     }
 
@@ -201,7 +201,7 @@ impl Draft {
     }
 
     /// Consumes the draft and returns its notes.
-    pub fn into_left(self) -> Vec<Left> {
+    pub fn into_left(self) -> Vec<ImportNote> {
         self.left
     }
 

@@ -63,7 +63,7 @@ pub fn read(files: &mut Files<'_, '_>, draft: &mut Draft) -> Result<(), SourceEr
     for line in &lines {
         let words = tokenizer::words(&line.text);
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        understood |= command(line, &words, &mut commands, draft);
+        understood |= parse_command(line, &words, &mut commands, draft);
     }
     if !understood {
         return Err(SourceError::Foreign {
@@ -83,7 +83,7 @@ pub fn read(files: &mut Files<'_, '_>, draft: &mut Draft) -> Result<(), SourceEr
     let ranges = files
         .more(POOL_FILE)?
         .map(|lines| pool::ranges(&lines, &variables, draft));
-    settings::carry_over(variables, ranges, forwards, throttles, draft);
+    settings::convert_variables(variables, ranges, forwards, throttles, draft);
     lists.into_values().for_each(|list| list.carry_over(draft));
     draft.suggestions.extend(bgp.suggestion());
     if let Ok(lines) = files.more(USERS_FILE)? {
@@ -93,14 +93,14 @@ pub fn read(files: &mut Files<'_, '_>, draft: &mut Draft) -> Result<(), SourceEr
 }
 
 /// Splits a list such as `bind_multi_address`, whose entries are separated by commas, whitespace or both.
-fn listed(addresses: &str) -> impl Iterator<Item = &str> {
+fn split_list(addresses: &str) -> impl Iterator<Item = &str> {
     addresses
         .split([',', ' ', '\t'])
         .filter(|address| !address.is_empty())
 }
 
 /// Processes one line. Returns whether it is a known l2tpns command.
-fn command(line: &SourceLine, words: &[&str], commands: &mut Commands, draft: &mut Draft) -> bool {
+fn parse_command(line: &SourceLine, words: &[&str], commands: &mut Commands, draft: &mut Draft) -> bool {
     let origin = |what: &str| line.origin(what);
     match words {
         [] => return false,
@@ -177,7 +177,7 @@ impl Commands {
                 .section("login")
                 .set("strip_realm", Item::new(true, origin.clone()));
         }
-        unsupported::plugin(name, origin, draft);
+        unsupported::note_plugin(name, origin, draft);
     }
 
     /// Adds a `setforward` command. A later command for the same mask replaces the earlier one.

@@ -1,10 +1,10 @@
 //! Converts the configuration of another LNS to a Holdfast configuration, for `holdfast import`.
 //!
-//! This module does no I/O: it gets the first file as bytes, and a closure that finds the files that it refers to. One
-//! reader per format ([`l2tpns`], [`accel_ppp`]) fills a [`draft::Draft`], whose values record their source lines. The
-//! normal configuration validation then checks the draft, and rejected values are removed and listed ([`validate`]), so no
-//! range or rule is duplicated here. The output is therefore valid, or the result names the values that the operator
-//! must still fill in.
+//! This module does no I/O: it gets the first file as bytes, and a closure that finds the files that it
+//! refers to. One reader per format ([`l2tpns`], [`accel_ppp`]) fills a [`draft::Draft`], whose values record
+//! their source lines. The normal configuration validation then checks the draft, and rejected values are
+//! removed and listed ([`validate`]), so no range or rule is duplicated here. The output is therefore valid,
+//! or the result names the values that the operator must still fill in.
 //!
 //! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
 
@@ -22,11 +22,11 @@ mod write;
 
 use std::path::Path;
 
-use holdfast_config::Mistake;
+use holdfast_config::ValidationError;
 
 use draft::Draft;
 use notes::Notes;
-use source::{Files, Find, Found, SourceError};
+use source::{FileLoader, Files, SourceError, SourceFile};
 
 /// The warning for a secret that Holdfast would encode differently from the old LNS.
 const NOT_UTF8: &str = "contains non-ASCII characters that are not UTF-8. Holdfast uses their UTF-8 form, \
@@ -64,7 +64,7 @@ pub struct Imported {
     /// The changes in behaviour, and every line that was not converted. The notes never contain secrets.
     pub notes: Notes,
     /// The settings that the operator must fill in before the file can be used, with their lines in `text`.
-    pub missing: Vec<Mistake>,
+    pub missing: Vec<ValidationError>,
     /// The settings that must differ between the two LNSs while both run, one sentence each.
     pub beside: Vec<String>,
 }
@@ -76,8 +76,8 @@ pub struct Imported {
 /// The file is not in this format, or is too large.
 pub fn import(
     format: Format,
-    first: Found,
-    find: &mut Find<'_>,
+    first: SourceFile,
+    find: &mut FileLoader<'_>,
     target: &Path,
 ) -> Result<Imported, SourceError> {
     let mut files = Files::new(first, find)?;

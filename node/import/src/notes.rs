@@ -3,13 +3,13 @@
 use super::source::Origin;
 
 /// The maximum length of an option's name in a note, in bytes.
-const WHAT_MAX: usize = 60;
+const NAME_BYTES_MAX: usize = 60;
 /// The maximum number of option names in one note. The note still lists all line numbers.
 const NAMES_MAX: usize = 6;
 
 /// The severity of a note.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Kind {
+pub enum NoteKind {
     /// Subscribers, RADIUS servers or billing can notice a difference.
     Change,
     /// The line is not converted, and the service stays the same.
@@ -18,8 +18,8 @@ pub enum Kind {
 
 /// A note on a line, or on the default of an option that the file does not set.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Left {
-    pub kind: Kind,
+pub struct ImportNote {
+    pub kind: NoteKind,
     /// The line that the note refers to.
     pub origin: Origin,
     /// The reason, or Holdfast's alternative.
@@ -30,37 +30,37 @@ pub struct Left {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Notes {
     names: Vec<String>,
-    left: Vec<Left>,
+    left: Vec<ImportNote>,
 }
 
 impl Notes {
     /// Creates the list. `names` holds the file names, by file index.
-    pub fn new(names: Vec<String>, left: Vec<Left>) -> Self {
+    pub fn new(names: Vec<String>, left: Vec<ImportNote>) -> Self {
         Self { names, left }
     }
 
     /// Formats the notes of one kind like compiler messages: `FILE:LINE: WHAT: WHY`. Consecutive notes with
     /// the same text are merged.
-    pub fn texts(&self, kind: Kind) -> Vec<String> {
+    pub fn texts(&self, kind: NoteKind) -> Vec<String> {
         texts(&self.left, kind, |file| format!("{}:", self.names[file]))
     }
 }
 
 /// Formats notes like [`Notes::texts`]. `place` returns the prefix for a file's line numbers.
-pub fn texts(left: &[Left], kind: Kind, place: impl Fn(usize) -> String) -> Vec<String> {
-    let left: Vec<&Left> = left.iter().filter(|left| left.kind == kind).collect();
+pub fn texts(left: &[ImportNote], kind: NoteKind, place: impl Fn(usize) -> String) -> Vec<String> {
+    let left: Vec<&ImportNote> = left.iter().filter(|left| left.kind == kind).collect();
     let groups = left.chunk_by(|a, b| a.origin.file == b.origin.file && a.why == b.why);
-    let text = |group: &[&Left]| {
+    let text = |group: &[&ImportNote]| {
         let mut names: Vec<&str> = group.iter().map(|left| left.origin.what.as_str()).collect();
         names.dedup();
         let more = if names.len() > NAMES_MAX { ", ..." } else { "" };
         names.truncate(NAMES_MAX);
         let names = names
             .iter()
-            .map(|name| plain(name))
+            .map(|name| sanitize_name(name))
             .collect::<Vec<_>>()
             .join(", ");
-        let why = plain_line(&group[0].why);
+        let why = replace_control_characters(&group[0].why);
         if group[0].origin.is_default() {
             return format!("{names}: {why}");
         }
@@ -88,13 +88,13 @@ fn ranges(numbers: impl Iterator<Item = usize>) -> String {
 
 /// Truncates a name from the old file and replaces its control characters, so that it cannot control the
 /// terminal or end a comment.
-pub fn plain(text: &str) -> String {
-    let end = text.floor_char_boundary(WHAT_MAX);
+pub fn sanitize_name(text: &str) -> String {
+    let end = text.floor_char_boundary(NAME_BYTES_MAX);
     let more = if end < text.len() { "..." } else { "" };
-    plain_line(&text[..end]) + more
+    replace_control_characters(&text[..end]) + more
 }
 
-fn plain_line(text: &str) -> String {
+fn replace_control_characters(text: &str) -> String {
     text.replace(char::is_control, "?")
 }
 
@@ -102,29 +102,29 @@ fn plain_line(text: &str) -> String {
 mod tests {
     use super::*;
 
-    fn left(line: usize, what: &str, why: &str) -> Left {
+    fn unused_note(line: usize, what: &str, why: &str) -> ImportNote {
         let origin = Origin {
             file: 0,
             line,
             what: what.into(),
         };
-        Left {
-            kind: Kind::Unused,
+        ImportNote {
+            kind: NoteKind::Unused,
             origin,
             why: why.into(),
         }
     }
 
     #[test]
-    fn neighbours_of_a_kind_share_a_line() {
+    fn consecutive_notes_with_the_same_text_are_merged() {
         let notes = Notes::new(
             vec!["old.conf".into()],
             vec![
-                left(3, "a", "no"),
-                left(4, "b", "no"),
-                left(9, "x\x1b[2J", "other"),
-                left(10, "c", "no"),
-                left(12, "c", "no"),
+                unused_note(3, "a", "no"),
+                unused_note(4, "b", "no"),
+                unused_note(9, "x\x1b[2J", "other"),
+                unused_note(10, "c", "no"),
+                unused_note(12, "c", "no"),
             ],
         );
         let expected = [
@@ -132,7 +132,7 @@ mod tests {
             "old.conf:9: x?[2J: other",
             "old.conf:10,12: c: no",
         ];
-        assert_eq!(notes.texts(Kind::Unused), expected);
-        assert_eq!(notes.texts(Kind::Change), [""; 0]);
+        assert_eq!(notes.texts(NoteKind::Unused), expected);
+        assert_eq!(notes.texts(NoteKind::Change), [""; 0]);
     }
 }

@@ -3,13 +3,13 @@
 use std::fmt;
 
 /// The maximum size of one file, in bytes. 100,000 users take 10 MB.
-pub const FILE_MAX: usize = 64 << 20;
+pub const FILE_BYTES_MAX: usize = 64 << 20;
 /// The maximum number of files in one import, counting included files.
 pub const FILES_MAX: usize = 64;
 
 /// The name and contents of an input file.
 #[derive(Debug)]
-pub struct Found {
+pub struct SourceFile {
     /// The name to show in messages.
     pub name: String,
     /// The raw contents.
@@ -17,13 +17,13 @@ pub struct Found {
 }
 
 /// A callback that loads a file to which another file refers, or returns an error message.
-pub type Find<'a> = dyn FnMut(&str) -> Result<Found, String> + 'a;
+pub type FileLoader<'a> = dyn FnMut(&str) -> Result<SourceFile, String> + 'a;
 
 /// Why the input cannot be imported.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SourceError {
-    /// A file is larger than [`FILE_MAX`].
-    #[error("{0} is larger than {max} MiB, the limit for a configuration file", max = FILE_MAX >> 20)]
+    /// A file is larger than [`FILE_BYTES_MAX`].
+    #[error("{0} is larger than {max} MiB, the limit for a configuration file", max = FILE_BYTES_MAX >> 20)]
     TooLarge(String),
     /// There are more than [`FILES_MAX`] files.
     #[error("{0} and its included files exceed the limit of {FILES_MAX} files; check for an include loop")]
@@ -68,10 +68,6 @@ impl Origin {
     }
 }
 
-/// The name of [`SourceLine`] in earlier releases; see `aliases.rs`.
-#[doc(hidden)]
-pub use SourceLine as Line;
-
 /// One line of a source file, without its line ending.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SourceLine {
@@ -100,7 +96,7 @@ impl SourceLine {
 pub struct Files<'f, 'a> {
     names: Vec<String>,
     first: Vec<SourceLine>,
-    find: &'f mut Find<'a>,
+    find: &'f mut FileLoader<'a>,
 }
 
 impl fmt::Debug for Files<'_, '_> {
@@ -116,7 +112,7 @@ impl<'f, 'a> Files<'f, 'a> {
     ///
     /// # Errors
     /// The file is too large.
-    pub fn new(first: Found, find: &'f mut Find<'a>) -> Result<Self, SourceError> {
+    pub fn new(first: SourceFile, find: &'f mut FileLoader<'a>) -> Result<Self, SourceError> {
         let mut files = Self {
             names: Vec::new(),
             first: Vec::new(),
@@ -152,9 +148,9 @@ impl<'f, 'a> Files<'f, 'a> {
         self.names
     }
 
-    fn lines(&mut self, found: Found) -> Result<Vec<SourceLine>, SourceError> {
-        let Found { name, octets } = found;
-        if octets.len() > FILE_MAX {
+    fn lines(&mut self, found: SourceFile) -> Result<Vec<SourceLine>, SourceError> {
+        let SourceFile { name, octets } = found;
+        if octets.len() > FILE_BYTES_MAX {
             return Err(SourceError::TooLarge(name));
         }
         if self.names.len() == FILES_MAX {
@@ -206,7 +202,7 @@ mod tests {
     use super::*;
 
     fn lines(octets: &[u8]) -> Vec<(String, bool)> {
-        let found = Found {
+        let found = SourceFile {
             name: "f".into(),
             octets: octets.to_vec(),
         };
@@ -217,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn marks_line_ends_and_latin_1_are_no_part_of_the_text() {
+    fn bom_and_line_endings_are_stripped_and_latin_1_is_decoded() {
         let read = lines(b"\xef\xbb\xbfa b\t \r\n\n  gr\xf6\xdfer\r\n\xc3\xb6");
         let expected = [("a b", false), ("", false), ("  größer", true), ("ö", false)];
         assert_eq!(read, expected.map(|(text, latin)| (text.to_owned(), latin)));
@@ -232,8 +228,8 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_includes_itself_is_noticed() {
-        let found = || Found {
+    fn include_loop_hits_the_file_limit() {
+        let found = || SourceFile {
             name: "f".into(),
             octets: Vec::new(),
         };

@@ -12,8 +12,8 @@ use std::path::{Path, PathBuf};
 use holdfast_config::{Config, LocalUse, Secret};
 use proptest::prelude::*;
 
-use super::notes::Kind;
-use super::source::Found;
+use super::notes::NoteKind;
+use super::source::SourceFile;
 use super::{Format, Imported, import};
 
 const L2TPNS: &str = "l2tpns/startup-config";
@@ -27,7 +27,7 @@ fn sample(format: Format, file: &str) -> Imported {
     let found = |path: PathBuf| {
         let name = path.file_name().expect("a file").to_string_lossy().into_owned();
         let octets = fs::read(path).map_err(|error| error.to_string())?;
-        Ok(Found { name, octets })
+        Ok(SourceFile { name, octets })
     };
     let first = samples().join(file);
     let beside = first.parent().expect("a folder").to_owned();
@@ -43,7 +43,7 @@ fn config(imported: &Imported) -> Config {
 
 /// The notes on lines of the old files, of both kinds. Those on defaults are left out.
 fn notes(imported: &Imported) -> Vec<String> {
-    let all = [Kind::Change, Kind::Unused]
+    let all = [NoteKind::Change, NoteKind::Unused]
         .into_iter()
         .flat_map(|kind| imported.notes.texts(kind));
     let has_line = |note: &String| {
@@ -57,7 +57,7 @@ fn notes(imported: &Imported) -> Vec<String> {
 /// Asserts that one of the warnings at the top of the new file contains `text`.
 #[track_caller]
 fn expect_warning(imported: &Imported, text: &str) {
-    let warnings = imported.notes.texts(Kind::Change).join("\n");
+    let warnings = imported.notes.texts(NoteKind::Change).join("\n");
     assert!(warnings.contains(text), "{text} is not in:\n{warnings}");
 }
 
@@ -72,7 +72,7 @@ fn expect_written(imported: &Imported, file: &str) {
 }
 
 #[test]
-fn a_configuration_of_l2tpns() {
+fn l2tpns_sample_converts_to_the_expected_file() {
     let imported = sample(Format::L2tpns, L2TPNS);
     expect_written(&imported, "l2tpns/expected.toml");
     let config = config(&imported);
@@ -89,7 +89,7 @@ fn a_configuration_of_l2tpns() {
 }
 
 #[test]
-fn a_configuration_of_accel_ppp() {
+fn accel_ppp_sample_converts_to_the_expected_file() {
     let imported = sample(Format::AccelPpp, ACCEL_PPP);
     expect_written(&imported, "accel-ppp/expected.toml");
     let config = config(&imported);
@@ -100,7 +100,7 @@ fn a_configuration_of_accel_ppp() {
 }
 
 #[test]
-fn the_other_programs_file_is_refused_with_a_hint() {
+fn file_in_the_wrong_format_is_rejected_with_a_hint() {
     for (format, file, hint) in [
         (Format::L2tpns, "[l2tp]\nsecret=x\n", "startup-config"),
         (Format::AccelPpp, "set l2tp_secret \"x\"\n", "accel-ppp.conf"),
@@ -109,7 +109,7 @@ fn the_other_programs_file_is_refused_with_a_hint() {
     ] {
         let error = import(
             format,
-            found("f", file),
+            source_file("f", file),
             &mut |_| Err("none".into()),
             Path::new("n"),
         )
@@ -119,11 +119,11 @@ fn the_other_programs_file_is_refused_with_a_hint() {
 }
 
 #[test]
-fn what_only_the_user_knows_is_to_be_filled_in() {
+fn missing_secrets_and_prefixes_are_reported_as_required() {
     let text = "set primary_radius 10.0.0.5\n";
     let imported = import(
         Format::L2tpns,
-        found("startup-config", text),
+        source_file("startup-config", text),
         &mut |_| Err("there is none".into()),
         Path::new("n"),
     );
@@ -136,11 +136,11 @@ fn what_only_the_user_knows_is_to_be_filled_in() {
 }
 
 /// Imports a single file, with no other files available.
-fn made(format: Format, text: &str) -> Imported {
+fn import_text(format: Format, text: &str) -> Imported {
     let name = "old.conf";
     import(
         format,
-        found(name, text),
+        source_file(name, text),
         &mut |_| Err("there is none".into()),
         Path::new("n"),
     )
@@ -148,10 +148,10 @@ fn made(format: Format, text: &str) -> Imported {
 }
 
 #[test]
-fn radius_ports_of_l2tpns() {
+fn l2tpns_radius_ports_and_their_defaults_are_converted() {
     let ports = |lines: &str| {
         let text = format!("set radius_secret s\nset radius_accounting yes\n{lines}");
-        let imported = made(Format::L2tpns, &text);
+        let imported = import_text(Format::L2tpns, &text);
         let mut lines = imported.text.lines().filter(|line| line.contains("_port = "));
         let mut port = || {
             let (_, value) = lines.next()?.split_once(" = ")?;
@@ -181,7 +181,7 @@ fn radius_ports_of_l2tpns() {
 }
 
 #[test]
-fn a_server_that_is_named_twice() {
+fn duplicate_radius_server_is_imported_once() {
     let l2tpns = "set radius_secret s\nset primary_radius 10.0.0.3\nset secondary_radius 10.0.0.3\n";
     let accel_ppp =
         "[modules]\nl2tp\nradius\n[radius]\nserver=10.0.0.3,s\nserver=10.0.0.3,s,auth-port=1812\n";
@@ -190,7 +190,7 @@ fn a_server_that_is_named_twice() {
         (Format::AccelPpp, accel_ppp, "server=10.0.0.3,s,auth-port=2000\n"),
     ] {
         for (text, servers) in [(text.to_owned(), 1), (text.to_owned() + port, 2)] {
-            let imported = made(format, &text);
+            let imported = import_text(format, &text);
             let missing = imported.missing.iter().map(|mistake| mistake.key.as_str());
             assert_eq!(missing.collect::<Vec<_>>(), ["pool[0].prefixes"]);
             assert_eq!(imported.text.matches("[[radius]]").count(), servers);
@@ -199,26 +199,26 @@ fn a_server_that_is_named_twice() {
 }
 
 #[test]
-fn several_addresses_of_l2tpns() {
+fn l2tpns_bind_multi_address_accepts_commas_and_spaces() {
     for several in [
         "192.0.2.1,192.0.2.2",
         "192.0.2.1, 192.0.2.2",
         "192.0.2.1 192.0.2.2",
     ] {
-        let imported = made(Format::L2tpns, &format!("set bind_multi_address \"{several}\"\n"));
+        let imported = import_text(Format::L2tpns, &format!("set bind_multi_address \"{several}\"\n"));
         let listen = "listen = [\"192.0.2.1:1701\", \"192.0.2.2:1701\"]";
         assert!(imported.text.contains(listen), "{}", imported.text);
     }
 }
 
 /// Imports an accel-ppp configuration with `users` as its `chap-secrets`.
-fn made_with_users(text: &str, users: &str) -> Imported {
+fn import_with_users(text: &str, users: &str) -> Imported {
     let first =
         format!("[modules]\nl2tp\nchap-secrets\nshaper\nippool\n[ip-pool]\n10.0.0.0/24,name=homes\n{text}");
     import(
         Format::AccelPpp,
-        found("old.conf", &first),
-        &mut |_| Ok(found("users", users)),
+        source_file("old.conf", &first),
+        &mut |_| Ok(source_file("users", users)),
         Path::new("n"),
     )
     .expect("one of this format")
@@ -227,7 +227,7 @@ fn made_with_users(text: &str, users: &str) -> Imported {
 #[test]
 fn users_of_accel_ppp_keep_their_rates() {
     let users = "a * pa * 10M/2M\nb * pb * 10240K\nc * pc * 0/512\nd * pd * 0\ne * pe * 10Mbit/2Mbit\nf * pf * 401G\n";
-    let imported = made_with_users("", users);
+    let imported = import_with_users("", users);
     let config = config(&imported);
     let rates = |name: &str| {
         let user = config
@@ -249,10 +249,10 @@ fn users_of_accel_ppp_keep_their_rates() {
 }
 
 #[test]
-fn no_piece_of_a_users_line_is_shown() {
+fn notes_never_show_chap_secrets_fields_except_the_name() {
     let users = "  # old * hush1 *\n\t#x * hush1 hush2 hush3\njoe * my hush4 hush5\nann * my hush6 10M\n\
                  kim * hush7 10.9.9.9\nlee * hush8 10.0.0.0\nsue * hush9 10.0.0.7\nsam * hush9 10.0.0.7\nsam * hush9 homes\n";
-    let imported = made_with_users("", users);
+    let imported = import_with_users("", users);
     let names: Vec<String> = config(&imported)
         .users
         .into_iter()
@@ -271,11 +271,11 @@ fn no_piece_of_a_users_line_is_shown() {
 }
 
 #[test]
-fn a_gateway_of_accel_ppp_without_a_pool_is_listed() {
+fn accel_ppp_gateway_without_a_pool_gets_a_warning() {
     let old = "[modules]\nradius\nipv6pool\n[ppp]\nipv6=allow\n[radius]\nserver=10.1.0.1,x\ngw-ip-address=10.255.255.1\n";
     let ipv6 = "[ipv6-pool]\n2001:db8::/40,64\n";
     for (text, missing) in [(old.to_owned(), 1), (old.to_owned() + ipv6, 0)] {
-        let imported = made(Format::AccelPpp, &text);
+        let imported = import_text(Format::AccelPpp, &text);
         assert_eq!(imported.missing.len(), missing, "{}", imported.text);
         let notes = notes(&imported);
         assert!(
@@ -293,10 +293,10 @@ fn a_gateway_of_accel_ppp_without_a_pool_is_listed() {
 }
 
 #[test]
-fn senders_of_disconnect_requests_of_accel_ppp() {
+fn accel_ppp_dae_allowed_becomes_coa_clients() {
     let clients = |lines: &str| {
         let old = "[modules]\nl2tp\nradius\n[ip-pool]\n10.0.0.0/24\n[radius]\nserver=10.1.0.1,x\n";
-        let imported = made(Format::AccelPpp, &format!("{old}{lines}\n"));
+        let imported = import_text(Format::AccelPpp, &format!("{old}{lines}\n"));
         let config = config(&imported);
         let clients = config.coa.policy.clients.iter();
         let clients: Vec<String> = clients.map(|client| client.net.to_string()).collect();
@@ -322,10 +322,10 @@ fn senders_of_disconnect_requests_of_accel_ppp() {
 }
 
 #[test]
-fn the_older_name_of_a_servers_rest() {
+fn accel_ppp_fail_time_is_an_alias_of_fail_timeout() {
     let rest = |lines: &str| {
         let old = "[modules]\nl2tp\nradius\n[ip-pool]\n10.0.0.0/24\n[radius]\nserver=10.1.0.1,x\n";
-        let imported = made(Format::AccelPpp, &format!("{old}{lines}\n"));
+        let imported = import_text(Format::AccelPpp, &format!("{old}{lines}\n"));
         (
             config(&imported).radius[0].dead_time.as_secs(),
             notes(&imported).len(),
@@ -335,8 +335,8 @@ fn the_older_name_of_a_servers_rest() {
     assert_eq!(rest("fail-time=45\nfail-timeout=50"), (50, 1));
 }
 
-fn found(name: &str, text: &str) -> Found {
-    Found {
+fn source_file(name: &str, text: &str) -> SourceFile {
+    SourceFile {
         name: name.into(),
         octets: text.into(),
     }
@@ -344,8 +344,8 @@ fn found(name: &str, text: &str) -> Found {
 
 /// Asserts that the output is valid or that its errors are reported, and that no input text breaks out of a
 /// comment.
-fn expect_sound(format: Format, first: &[u8], others: &[u8]) -> Result<(), TestCaseError> {
-    let found = |octets: &[u8]| Found {
+fn expect_well_formed_output(format: Format, first: &[u8], others: &[u8]) -> Result<(), TestCaseError> {
+    let found = |octets: &[u8]| SourceFile {
         name: "f".into(),
         octets: octets.to_vec(),
     };
@@ -364,7 +364,7 @@ fn expect_sound(format: Format, first: &[u8], others: &[u8]) -> Result<(), TestC
 }
 
 /// Generates files from a sample's lines, some of which are corrupted, repeated or omitted.
-fn altered(file: &str) -> impl Strategy<Value = Vec<u8>> + use<> {
+fn mutated_sample(file: &str) -> impl Strategy<Value = Vec<u8>> + use<> {
     let text = fs::read_to_string(samples().join(file)).expect("it is there");
     let lines: Vec<String> = text.lines().map(str::to_owned).collect();
     let line = (
@@ -385,32 +385,32 @@ fn altered(file: &str) -> impl Strategy<Value = Vec<u8>> + use<> {
 
 proptest! {
     #[test]
-    fn any_octets_are_borne(first: Vec<u8>, others: Vec<u8>) {
-        expect_sound(Format::L2tpns, &first, &others)?;
-        expect_sound(Format::AccelPpp, &first, &others)?;
+    fn arbitrary_bytes_give_well_formed_output(first: Vec<u8>, others: Vec<u8>) {
+        expect_well_formed_output(Format::L2tpns, &first, &others)?;
+        expect_well_formed_output(Format::AccelPpp, &first, &others)?;
         // Prepend a valid start, so that the file is not rejected as the wrong format.
-        expect_sound(Format::L2tpns, &[b"set debug 1\n", &first[..]].concat(), &others)?;
-        expect_sound(Format::AccelPpp, &[b"[modules]\nchap-secrets\n[ip-pool]\n", &first[..]].concat(), &others)?;
+        expect_well_formed_output(Format::L2tpns, &[b"set debug 1\n", &first[..]].concat(), &others)?;
+        expect_well_formed_output(Format::AccelPpp, &[b"[modules]\nchap-secrets\n[ip-pool]\n", &first[..]].concat(), &others)?;
     }
 
     #[test]
-    fn damaged_files_of_l2tpns_give_sound_ones(first in altered(L2TPNS), pool in altered("l2tpns/ip_pool")) {
-        expect_sound(Format::L2tpns, &first, &pool)?;
+    fn corrupted_l2tpns_files_give_well_formed_output(first in mutated_sample(L2TPNS), pool in mutated_sample("l2tpns/ip_pool")) {
+        expect_well_formed_output(Format::L2tpns, &first, &pool)?;
     }
 
     #[test]
-    fn damaged_files_of_accel_ppp_give_sound_ones(
-        first in altered(ACCEL_PPP),
-        users in altered("accel-ppp/subscribers"),
+    fn corrupted_accel_ppp_files_give_well_formed_output(
+        first in mutated_sample(ACCEL_PPP),
+        users in mutated_sample("accel-ppp/subscribers"),
     ) {
         let first = [fs::read(samples().join(ACCEL_PPP)).expect("it is there"), first].concat();
-        expect_sound(Format::AccelPpp, &first, &users)?;
+        expect_well_formed_output(Format::AccelPpp, &first, &users)?;
     }
 
     #[test]
-    fn a_secret_stays_what_it_was(secret in "[^\\s\\pC{](\\PC{0,30}[^\\s\\pC{])?") {
+    fn any_secret_is_imported_unchanged(secret in "[^\\s\\pC{](\\PC{0,30}[^\\s\\pC{])?") {
         let text = format!("[modules]\nl2tp\nradius\n[l2tp]\nsecret={secret}\n[ip-pool]\n10.0.0.0/24\n[radius]\nserver=10.1.0.1,x\n");
-        let imported = import(Format::AccelPpp, found("f", &text), &mut |_| Err("none".into()), Path::new("n")).expect("one");
+        let imported = import(Format::AccelPpp, source_file("f", &text), &mut |_| Err("none".into()), Path::new("n")).expect("one");
         prop_assume!(!secret.starts_with("${"));
         let config = Config::parse_to_check(Path::new("n"), &imported.text).expect("no mistakes");
         prop_assert_eq!(config.lacs[0].secret.as_ref(), Some(&Secret::new(secret.as_str())));

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use holdfast_config::{Config, LoadError, Mistake};
+use holdfast_config::{Config, LoadError, ValidationError};
 
 use super::draft::{Draft, DraftTable, Setting};
 use super::source::Origin;
@@ -13,7 +13,7 @@ use super::{Format, write};
 /// are needed, but never this many.
 const ROUNDS: usize = 16;
 /// If one of these keys is rejected, its whole table is removed.
-const NEEDED: [&str; 7] = [
+const ESSENTIAL_KEYS: [&str; 7] = [
     "name",
     "password",
     "secret",
@@ -25,7 +25,7 @@ const NEEDED: [&str; 7] = [
 
 /// Keys of accel-ppp's users that may hold part of a password (see `accel_ppp::secrets`). Each has a message
 /// that replaces the validation error, which would show the value.
-const UNSHOWN: [(&str, &str); 3] = [
+const REDACTED_ERRORS: [(&str, &str); 3] = [
     (
         "address",
         "the address cannot be assigned to a subscriber, or another user has it; this user gets an address \
@@ -47,7 +47,7 @@ struct KeyPath {
 }
 
 /// What was removed from the draft for one error.
-enum Taken {
+enum Removed {
     /// The whole table.
     Table(Origin),
     /// Some values of the table.
@@ -56,7 +56,12 @@ enum Taken {
 
 /// Removes the imported values that fail validation. Returns the remaining errors, which only the user can
 /// fix.
-pub fn remove_rejected(draft: &mut Draft, format: Format, names: &[String], target: &Path) -> Vec<Mistake> {
+pub fn remove_rejected(
+    draft: &mut Draft,
+    format: Format,
+    names: &[String],
+    target: &Path,
+) -> Vec<ValidationError> {
     let mut rounds = 0;
     loop {
         draft.sort_left();
@@ -64,24 +69,24 @@ pub fn remove_rejected(draft: &mut Draft, format: Format, names: &[String], targ
         let mistakes = match Config::parse_to_check(target, &text) {
             Ok(_) => return Vec::new(),
             Err(LoadError::Mistakes(mistakes)) if format == Format::AccelPpp => {
-                mistakes.into_iter().map(without_value).collect()
+                mistakes.into_iter().map(redact_value).collect()
             }
             Err(LoadError::Mistakes(mistakes)) => mistakes,
             Err(LoadError::Read { .. }) => unreachable!("parsing a text reads no file"),
         };
         rounds += 1;
-        if rounds == ROUNDS || !take_out(draft, &mistakes) {
+        if rounds == ROUNDS || !remove_invalid_values(draft, &mistakes) {
             return mistakes;
         }
     }
 }
 
-fn without_value(mut mistake: Mistake) -> Mistake {
+fn redact_value(mut mistake: ValidationError) -> ValidationError {
     let key = mistake
         .key
         .strip_prefix("user[")
         .and_then(|key| key.split_once("]."));
-    let reason = key.and_then(|(_, key)| UNSHOWN.iter().find(|(name, _)| *name == key));
+    let reason = key.and_then(|(_, key)| REDACTED_ERRORS.iter().find(|(name, _)| *name == key));
     if let Some((_, reason)) = reason {
         mistake.text = (*reason).to_owned();
     }
@@ -90,7 +95,7 @@ fn without_value(mut mistake: Mistake) -> Mistake {
 
 /// Removes the values that the errors refer to, if they came from the old file. Returns whether anything was
 /// removed.
-fn take_out(draft: &mut Draft, mistakes: &[Mistake]) -> bool {
+fn remove_invalid_values(draft: &mut Draft, mistakes: &[ValidationError]) -> bool {
     let key_paths: BTreeMap<KeyPath, &str> = mistakes
         .iter()
         .filter_map(|mistake| Some((key_path(&mistake.key)?, mistake.text.as_str())))
@@ -110,9 +115,9 @@ fn take_out(draft: &mut Draft, mistakes: &[Mistake]) -> bool {
         };
         let table = &mut draft.tables[index];
         let whole = table.origin.clone();
-        let origins = match take_from(table, &key_path) {
-            Taken::Values(origins) => origins,
-            Taken::Table(origin) => {
+        let origins = match remove_from_table(table, &key_path) {
+            Removed::Values(origins) => origins,
+            Removed::Table(origin) => {
                 gone.insert(index);
                 vec![origin]
             }
@@ -137,20 +142,20 @@ fn take_out(draft: &mut Draft, mistakes: &[Mistake]) -> bool {
     took
 }
 
-fn take_from(table: &mut DraftTable, key_path: &KeyPath) -> Taken {
+fn remove_from_table(table: &mut DraftTable, key_path: &KeyPath) -> Removed {
     let key = key_path.key.as_deref();
     if let Some(origin) = table.origin.as_ref()
-        && key.is_none_or(|key| NEEDED.contains(&key))
+        && key.is_none_or(|key| ESSENTIAL_KEYS.contains(&key))
     {
-        return Taken::Table(origin.clone());
+        return Removed::Table(origin.clone());
     }
     let at = table.entries.iter().position(|entry| Some(entry.key) == key);
     let Some(at) = at else {
-        return Taken::Values(Vec::new());
+        return Removed::Values(Vec::new());
     };
     let entry = &mut table.entries[at];
     if let Some(origin) = table.origin.as_ref().filter(|_| entry.items().is_empty()) {
-        return Taken::Table(origin.clone());
+        return Removed::Table(origin.clone());
     }
     let element = key_path.element.filter(|element| *element < entry.items().len());
     let origins: Vec<Origin> = match element {
@@ -167,7 +172,7 @@ fn take_from(table: &mut DraftTable, key_path: &KeyPath) -> Taken {
             _ => drop(table.entries.remove(at)),
         }
     }
-    Taken::Values(origins)
+    Removed::Values(origins)
 }
 
 /// Parses an error's key, such as `ppp.mru`, `user[2].password`, `pool[0].prefixes[3]` or `lac[1]`. Returns
@@ -197,7 +202,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_of_mistakes_are_understood() {
+    fn key_paths_of_errors_are_parsed() {
         let key_path = |path| {
             key_path(path).map(|key_path| (key_path.section, key_path.table, key_path.key, key_path.element))
         };

@@ -4,13 +4,13 @@ use std::fmt::Write;
 
 use super::Format;
 use super::draft::{Draft, DraftTable, Entry, Item, SECTIONS, Setting};
-use super::notes::{self, Kind, plain};
+use super::notes::{self, NoteKind, sanitize_name};
 
 /// A list with at most this many values is written on one line.
 const SHORT_LIST: usize = 3;
 
 /// The comment above the first table of each section.
-const ABOUT: [(&str, &str); 17] = [
+const SECTION_COMMENTS: [(&str, &str); 17] = [
     (
         "node",
         "The name of this node, and the addresses on which it listens for LACs.",
@@ -67,11 +67,11 @@ pub fn file(draft: &Draft, format: Format, names: &[String]) -> String {
          source line.\n\
          # Keys that are not set here have their default values; see docs/configuration.md.\n\
          # This file contains secrets: keep its mode at 0600.\n",
-        plain(&names[0]),
+        sanitize_name(&names[0]),
         format.program(),
     );
     let heading = format!("Read this first. These things differ from {}:", format.program());
-    write_notes(&mut text, &heading, Kind::Change, draft, names);
+    write_notes(&mut text, &heading, NoteKind::Change, draft, names);
     for (section, is_list) in SECTIONS {
         // Keep an empty table in an array of tables, because it shows that something must be filled in.
         let tables = draft
@@ -79,7 +79,9 @@ pub fn file(draft: &Draft, format: Format, names: &[String]) -> String {
             .filter(|table| is_list || !table.entries.is_empty());
         for (index, table) in tables.enumerate() {
             text.push('\n');
-            let about = ABOUT.iter().find(|(name, _)| index == 0 && *name == section);
+            let about = SECTION_COMMENTS
+                .iter()
+                .find(|(name, _)| index == 0 && *name == section);
             comment(&mut text, about.map(|(_, about)| *about));
             write_table(&mut text, table, is_list, names);
         }
@@ -88,14 +90,14 @@ pub fn file(draft: &Draft, format: Format, names: &[String]) -> String {
         text.push('\n');
         comment(&mut text, Some(suggestion));
     }
-    write_notes(&mut text, "Not carried over:", Kind::Unused, draft, names);
+    write_notes(&mut text, "Not carried over:", NoteKind::Unused, draft, names);
     text
 }
 
-fn write_notes(text: &mut String, heading: &str, kind: Kind, draft: &Draft, names: &[String]) {
+fn write_notes(text: &mut String, heading: &str, kind: NoteKind, draft: &Draft, names: &[String]) {
     let notes = notes::texts(draft.left(), kind, |file| match file {
         0 => "line ".to_owned(),
-        file => format!("{}:", plain(&names[file])),
+        file => format!("{}:", sanitize_name(&names[file])),
     });
     if !notes.is_empty() {
         text.push('\n');
@@ -145,7 +147,7 @@ fn origins(items: &[Item], names: &[String]) -> String {
         .filter_map(|item| item.origin.as_ref())
         .map(|origin| match origin.file {
             0 => format!("line {}", origin.line),
-            file => format!("{}:{}", plain(&names[file]), origin.line),
+            file => format!("{}:{}", sanitize_name(&names[file]), origin.line),
         })
         .collect();
     places.dedup();

@@ -10,11 +10,11 @@
 //!   announcer <--readiness, slices-- the session table's state          BIRD ----------> routers
 //! ```
 //!
-//! [`slices`], [`subscriber_routes`] and [`watchdog`] make the decisions, without I/O. [`announcer`], [`heartbeat`],
-//! [`parent_process`] and [`watch_process`] carry them out, and [`watch_socket`](self::watch_socket) connects the watch process to the
-//! daemon. [`bird_config`] generates BIRD's configuration, and [`bird_client`] queries BIRD for the state of the
-//! routers. [`Presence`] combines these parts for a running node. BIRD speaks BGP; this module never sees a
-//! BGP packet.
+//! [`slices`], [`subscriber_routes`] and [`watchdog`] make the decisions, without I/O. [`announcer`],
+//! [`heartbeat`], [`parent_process`] and [`watch_process`] carry them out, and
+//! [`watch_socket`](self::watch_socket) connects the watch process to the daemon. [`bird_config`] generates
+//! BIRD's configuration, and [`bird_client`] queries BIRD for the state of the routers. [`AnycastService`]
+//! combines these parts for a running node. BIRD speaks BGP; this module never sees a BGP packet.
 
 pub mod announcer;
 pub mod bird_client;
@@ -29,8 +29,8 @@ pub mod watch_process;
 pub mod watch_socket;
 pub mod watchdog;
 
-pub use announcer::{Announcement, Announcer, Standing};
-pub use parent_process::Leash;
-pub use service::{Networks, Presence};
+pub use announcer::{Announcement, AnnouncementLevel, Announcer};
+pub use parent_process::ParentConnection;
+pub use service::{AnycastService, Networks};
 pub use slices::Slices;
-pub use subscriber_routes::{Outside, Rank};
+pub use subscriber_routes::{Rank, SubscriberRoutes};

@@ -26,14 +26,14 @@ const CONTROL: usize = 136;
 struct ControlBuffer([u8; CONTROL]);
 
 /// The address, ancillary data, iovec and header arrays for one recvmmsg(2) call.
-struct Vectors {
+struct ReceiveHeaders {
     names: Vec<sockaddr_storage>,
     controls: Vec<ControlBuffer>,
     iovecs: Vec<iovec>,
     headers: Vec<mmsghdr>,
 }
 
-impl Vectors {
+impl ReceiveHeaders {
     fn new() -> Self {
         // SAFETY: these are plain C structs, for which all-zero bytes are valid.
         let (name, iov, header) = unsafe { (std::mem::zeroed(), std::mem::zeroed(), std::mem::zeroed()) };

@@ -20,7 +20,7 @@ pub fn unix() -> Duration {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn goes_forward() {
+    fn boot_clock_is_monotonic() {
         let before = super::since_boot();
         assert!(super::since_boot() >= before && !before.is_zero());
     }

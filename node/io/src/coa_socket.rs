@@ -12,7 +12,7 @@ use super::batch::{Destination, ReceiveBatch, SendBatch};
 use super::socket::{ShardSocket, SocketError, SocketGroup};
 
 /// Offset of a reply in its send slot.
-const AT: usize = 4;
+const REPLY_OFFSET: usize = 4;
 
 /// A received datagram.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -108,7 +108,7 @@ impl CoaSocket {
 
     /// Sends a reply. Send errors are ignored, because the client retransmits its request.
     pub fn answer(&mut self, to: SocketAddr, from: IpAddr, octets: &[u8]) {
-        let place = AT..AT + octets.len();
+        let place = REPLY_OFFSET..REPLY_OFFSET + octets.len();
         self.send.slot()[place.clone()].copy_from_slice(octets);
         let destination = Destination {
             via: holdfast_dataplane::ipsec::Via::Plain,
@@ -132,7 +132,7 @@ mod tests {
     /// The socket listens on the wildcard address, and the request goes to one of the many loopback
     /// addresses.
     #[tokio::test]
-    async fn an_answer_leaves_from_the_address_that_was_asked() {
+    async fn reply_is_sent_from_the_address_that_received_the_request() {
         let mut sockets = CoaSocket::open(&["0.0.0.0:0".parse().expect("an address")]).expect("opened");
         let port = sockets[0].address().port();
         let client = UdpSocket::bind("127.0.0.1:0").expect("a socket");

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 /// Counts the events in the current second.
 #[derive(Debug, Default)]
-pub(crate) struct Allowance {
+pub(crate) struct PerSecondLimiter {
     second: u64,
     used: u32,
 }
 
-impl Allowance {
+impl PerSecondLimiter {
     /// Returns whether one more event is allowed at `now`, and counts it if so.
     pub(crate) fn take(&mut self, now: Duration, per_second: u32) -> bool {
         if self.second != now.as_secs() {
@@ -29,8 +29,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_new_second_allows_as_many_again() {
-        let mut allowance = Allowance::default();
+    fn limit_resets_every_second() {
+        let mut allowance = PerSecondLimiter::default();
         let mut take = |milliseconds| allowance.take(Duration::from_millis(milliseconds), 2);
         let taken = [0, 500, 999, 1000, 1000, 1999, 2000].map(&mut take);
         assert_eq!(taken, [true, true, false, true, true, false, true]);

@@ -8,22 +8,22 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use crossbeam_channel::TrySendError;
-use holdfast_dataplane::uplink::Policy;
+use holdfast_dataplane::uplink::ShardPolicy;
 use holdfast_dataplane::{SessionShared, ShardCounters, ShardTotals, TableUpdate};
 use holdfast_protocol::{SessionId, TunnelId};
 use tokio::sync::{mpsc, watch};
 
 use super::clock;
 use super::inbound::Inbound;
-use super::inter_node::{self, Entrance, Passage};
-use super::mailbox::{self, Mailbox, Outgoing, Remote};
-use super::packet_capture::Tap;
+use super::inter_node::{self, InterNodeTransport, TlsPacketSink};
+use super::mailbox::{self, Mailbox, MailboxSender, Outgoing};
+use super::packet_capture::PacketCapture;
 use super::packet_loop::Shard;
-use super::process::thread_progress::Pulses;
+use super::process::thread_progress::ThreadProgressRegistry;
 use super::socket::SocketGroup;
 use super::trunk::{Trunk, Trunks};
 use super::tun::Tun;
-use super::xdp::{FastError, FastPath, FastPathConfig, Ring, Succession, UsableTrunk};
+use super::xdp::{FastPath, FastPathConfig, FastPathError, RestartHandover, Ring, UsableTrunk};
 
 const LOG_TARGET: &str = "holdfast::io::handle";
 
@@ -49,11 +49,11 @@ pub struct PppRoute {
 
 /// A packet thread that makes no progress for this long is considered hung, and the node's routes are
 /// withdrawn. An idle thread loops every 50 ms; the factor of ten allows for a host that is short of CPU.
-const PULSE_LIMIT: Duration = Duration::from_millis(500);
+const PACKET_THREAD_HANG_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A shard is woken when this many table updates are queued. Fewer can wait, because the shard applies them
 /// before any packet and at least every 50 ms. A wake-up for each would cost more than the update.
-const UPDATES_WORTH_A_WAKE: usize = 256;
+const UPDATE_WAKE_THRESHOLD: usize = 256;
 
 /// The reason why a message could not be queued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -67,33 +67,33 @@ pub enum SendError {
 }
 
 /// The channels and counters of one shard.
-struct Link {
-    remote: Remote,
+struct ShardHandle {
+    remote: MailboxSender,
     ring: crossbeam_channel::Sender<Ring>,
     counters: Arc<ShardCounters>,
 }
 
 struct Inner {
-    links: Vec<Link>,
+    links: Vec<ShardHandle>,
     stop: Arc<AtomicBool>,
     forward_until_ms: Arc<AtomicU64>,
     knows_until_ms: Arc<AtomicU64>,
     refused: AtomicU64,
-    tap: Arc<Tap>,
+    tap: Arc<PacketCapture>,
     trunks: Arc<Trunks>,
     addresses: Vec<SocketAddr>,
-    fast: OnceLock<Result<FastPath, FastError>>,
+    fast: OnceLock<Result<FastPath, FastPathError>>,
     threads: Mutex<Vec<JoinHandle<()>>>,
     died: watch::Sender<Option<usize>>,
 }
 
 /// A guard that reports a panic of the thread that holds it.
-struct LastWords {
+struct PanicNotifier {
     shard: usize,
     died: watch::Sender<Option<usize>>,
 }
 
-impl Drop for LastWords {
+impl Drop for PanicNotifier {
     fn drop(&mut self) {
         if std::thread::panicking() {
             self.died.send_replace(Some(self.shard));
@@ -133,8 +133,8 @@ impl Dataplane {
         sockets: SocketGroup,
         tun: Option<Tun>,
         inbound: Vec<mpsc::Sender<Inbound>>,
-        passage: Option<Arc<dyn Passage>>,
-        pulses: &Pulses,
+        passage: Option<Arc<dyn InterNodeTransport>>,
+        pulses: &ThreadProgressRegistry,
     ) -> io::Result<Self> {
         let shards = sockets.shards();
         assert_eq!(inbound.len(), shards, "one inbound channel a shard");
@@ -152,10 +152,10 @@ impl Dataplane {
         let stop = Arc::new(AtomicBool::new(false));
         let forward_until_ms = Arc::new(AtomicU64::new(u64::MAX));
         let knows_until_ms = Arc::new(AtomicU64::new(0));
-        let (tap, trunks) = (Arc::<Tap>::default(), Arc::<Trunks>::default());
-        let mailboxes: Vec<(Mailbox, Remote)> =
+        let (tap, trunks) = (Arc::<PacketCapture>::default(), Arc::<Trunks>::default());
+        let mailboxes: Vec<(Mailbox, MailboxSender)> =
             (0..shards).map(|_| mailbox::open()).collect::<io::Result<_>>()?;
-        let remotes: Vec<Remote> = mailboxes.iter().map(|(_, remote)| remote.clone()).collect();
+        let remotes: Vec<MailboxSender> = mailboxes.iter().map(|(_, remote)| remote.clone()).collect();
         let cluster = passage
             .as_ref()
             .map(|passage| inter_node::sockets::open(passage.socket(), shards));
@@ -165,13 +165,13 @@ impl Dataplane {
         for (index, (((mailbox, remote), sockets), tun)) in given.enumerate() {
             let counters = Arc::new(ShardCounters::default());
             let (ring, coming_ring) = crossbeam_channel::bounded(1);
-            links.push(Link {
+            links.push(ShardHandle {
                 remote,
                 ring,
                 counters: Arc::clone(&counters),
             });
             ready.push(Shard {
-                policy: Policy {
+                policy: ShardPolicy {
                     shard: index,
                     shards,
                     own_address,
@@ -192,7 +192,11 @@ impl Dataplane {
                 accepted,
                 tap: Arc::clone(&tap),
                 trunks: Arc::clone(&trunks),
-                pulse: pulses.sign_on(&name(index), PULSE_LIMIT, clock::since_boot()),
+                pulse: pulses.sign_on(
+                    &thread_name(index),
+                    PACKET_THREAD_HANG_TIMEOUT,
+                    clock::since_boot(),
+                ),
             });
         }
         let inner = Inner {
@@ -215,8 +219,9 @@ impl Dataplane {
         })
     }
 
-    /// Starts the fast path. If that fails, the packet threads forward everything. Must be called before the first [`Self::update`].
-    pub fn start_fast_path(&self, config: FastPathConfig<'_>, succession: Succession) {
+    /// Starts the fast path. If that fails, the packet threads forward everything. Must be called before the
+    /// first [`Self::update`].
+    pub fn start_fast_path(&self, config: FastPathConfig<'_>, succession: RestartHandover) {
         let inner = &self.inner;
         let (until, tap) = (inner.forward_until_ms.clone(), inner.tap.clone());
         let started = FastPath::start(config, until, tap, succession);
@@ -231,7 +236,7 @@ impl Dataplane {
     }
 
     /// Returns the fast path or the reason why it failed to start, or `None` if it was never requested.
-    pub fn fast_path(&self) -> Option<&Result<FastPath, FastError>> {
+    pub fn fast_path(&self) -> Option<&Result<FastPath, FastPathError>> {
         self.inner.fast.get()
     }
 
@@ -241,7 +246,7 @@ impl Dataplane {
     }
 
     /// Returns the tap that copies subscriber packets for an operator's trace.
-    pub fn tap(&self) -> &Tap {
+    pub fn tap(&self) -> &PacketCapture {
         &self.inner.tap
     }
 
@@ -413,8 +418,8 @@ impl Dataplane {
     }
 
     /// Returns the handle that delivers packets from other nodes to the shards.
-    pub fn entrance(&self) -> Entrance {
-        Entrance::new(self.inner.links.iter().map(|link| link.remote.clone()))
+    pub fn entrance(&self) -> TlsPacketSink {
+        TlsPacketSink::new(self.inner.links.iter().map(|link| link.remote.clone()))
     }
 
     /// The totals of each shard.
@@ -456,12 +461,12 @@ impl Dataplane {
 
 impl Inner {
     fn spawn(&self, shard: Shard) -> io::Result<()> {
-        let last_words = LastWords {
+        let last_words = PanicNotifier {
             shard: shard.policy.shard,
             died: self.died.clone(),
         };
         let thread = std::thread::Builder::new()
-            .name(name(shard.policy.shard))
+            .name(thread_name(shard.policy.shard))
             .spawn(move || {
                 let _last_words = last_words;
                 shard.run();
@@ -489,7 +494,7 @@ impl Inner {
 }
 
 /// Returns the name of a shard's packet thread.
-fn name(shard: usize) -> String {
+fn thread_name(shard: usize) -> String {
     format!("packets-{shard}")
 }
 
@@ -499,13 +504,13 @@ impl Drop for Inner {
     }
 }
 
-impl Link {
+impl ShardHandle {
     fn update(&self, update: TableUpdate) -> Result<(), SendError> {
         // Only a running thread drains the channel, so wake it before blocking on a full one.
         let is_urgent = matches!(update, TableUpdate::Attach(..));
         let update = match self.remote.updates.try_send(update) {
             Ok(()) => {
-                if is_urgent || self.remote.updates.len() >= UPDATES_WORTH_A_WAKE {
+                if is_urgent || self.remote.updates.len() >= UPDATE_WAKE_THRESHOLD {
                     self.remote.wake.notify();
                 }
                 return Ok(());
@@ -525,10 +530,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_thread_that_panics_is_told_and_one_that_ends_is_not() {
+    fn thread_panic_is_reported_but_a_normal_exit_is_not() {
         let died = watch::Sender::default();
         let deaths = died.subscribe();
-        let words = |shard| LastWords {
+        let words = |shard| PanicNotifier {
             shard,
             died: died.clone(),
         };

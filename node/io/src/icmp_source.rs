@@ -13,11 +13,11 @@ const LOG_TARGET: &str = "holdfast::io::own_address";
 /// The `rp_filter` value for strict reverse path filtering (RFC 3704).
 const STRICT: u8 = 1;
 /// An arbitrary port for `connect`. No packet is sent to it.
-const DISCARD: u16 = 9;
+const DISCARD_PORT: u16 = 9;
 
 /// The local IPv4 addresses that the kernel accepts as the source of a packet from the TUN device.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Accepted {
+pub enum AcceptedSources {
     /// No local address.
     #[default]
     Nothing,
@@ -27,7 +27,7 @@ pub enum Accepted {
     All,
 }
 
-impl Accepted {
+impl AcceptedSources {
     /// Enables `accept_local` on a new device, and returns the sources that the kernel then accepts. The
     /// sysctls may be read-only in a container.
     pub fn by_device(name: &str) -> Self {
@@ -61,19 +61,19 @@ impl Accepted {
         match (self, to) {
             (Self::Nothing, IpAddr::V4(_)) => None,
             (Self::Device, IpAddr::V4(_)) => Some(device.into()),
-            (Self::All, IpAddr::V4(_)) | (_, IpAddr::V6(_)) => towards(to),
+            (Self::All, IpAddr::V4(_)) | (_, IpAddr::V6(_)) => source_address_for(to),
         }
     }
 }
 
 /// Returns the source address that the kernel would select for `to`, unless it is link-local.
-pub fn towards(to: IpAddr) -> Option<IpAddr> {
+pub fn source_address_for(to: IpAddr) -> Option<IpAddr> {
     let any: IpAddr = match to {
         IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
     };
     let socket = UdpSocket::bind((any, 0)).ok()?;
-    socket.connect((to, DISCARD)).ok()?;
+    socket.connect((to, DISCARD_PORT)).ok()?;
     let own = socket.local_addr().ok()?.ip();
     let on_link = matches!(own, IpAddr::V6(own) if own.is_unicast_link_local());
     (!on_link && !own.is_unspecified()).then_some(own)
@@ -86,18 +86,18 @@ mod tests {
     const DEVICE: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 1);
 
     #[test]
-    fn the_kernel_says_from_where_it_would_speak() {
+    fn source_address_is_selected_by_the_kernel() {
         for address in ["127.0.0.1", "::1"] {
             let address: IpAddr = address.parse().expect("an address");
-            assert_eq!(towards(address), Some(address));
-            assert_eq!(Accepted::All.towards(address, DEVICE), Some(address));
+            assert_eq!(source_address_for(address), Some(address));
+            assert_eq!(AcceptedSources::All.towards(address, DEVICE), Some(address));
         }
     }
 
     #[test]
-    fn ipv4_has_a_source_of_ours_as_far_as_the_kernel_takes_one() {
+    fn ipv4_source_is_limited_to_addresses_that_the_kernel_accepts() {
         let to = IpAddr::from([127, 0, 0, 1]);
-        assert_eq!(Accepted::Nothing.towards(to, DEVICE), None);
-        assert_eq!(Accepted::Device.towards(to, DEVICE), Some(DEVICE.into()));
+        assert_eq!(AcceptedSources::Nothing.towards(to, DEVICE), None);
+        assert_eq!(AcceptedSources::Device.towards(to, DEVICE), Some(DEVICE.into()));
     }
 }

@@ -93,7 +93,7 @@ fn is_echo(frame: &[u8]) -> bool {
 
 /// Maximum age of a queued PPP setup frame or SCCRQ. After a longer stall, it may have been retransmitted to
 /// another node, and the old copy would restart the setup.
-pub const SETUP_LIFE: Duration = Duration::from_secs(1);
+pub const SETUP_MESSAGE_MAX_AGE: Duration = Duration::from_secs(1);
 
 /// Creates one bounded channel per shard.
 pub fn channels(shards: usize) -> (Vec<mpsc::Sender<Inbound>>, Vec<mpsc::Receiver<Inbound>>) {

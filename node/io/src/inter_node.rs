@@ -27,8 +27,8 @@ use std::time::Duration;
 use holdfast_cluster::NodeId;
 use holdfast_protocol::TunnelId;
 
-use self::bundle::Parcel;
-use super::mailbox::Remote;
+use self::bundle::PacketBundle;
+use super::mailbox::MailboxSender;
 
 /// Maximum packets per second that a packet thread sends over the TLS connections, which Raft also uses. The
 /// excess is dropped and counted as `pass_full`.
@@ -42,7 +42,7 @@ pub type Lane = u16;
 
 /// Why a packet could not be forwarded to the owner of its session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NotPassed {
+pub enum InterNodeError {
     /// The owner is dead, or not known yet.
     NoOwner,
     /// There is no connection to the owner, or too much is queued for it.
@@ -50,7 +50,7 @@ pub enum NotPassed {
 }
 
 /// The cluster operations that a packet thread needs for inter-node forwarding. No method may block.
-pub trait Passage: Send + Sync {
+pub trait InterNodeTransport: Send + Sync {
     /// Returns the live member that owns `tunnel`, unless it is this node.
     fn owner(&self, tunnel: TunnelId) -> Option<NodeId>;
 
@@ -94,7 +94,7 @@ impl Destination {
         }
     }
 
-    /// Records the member's [`Passage::confirm`].
+    /// Records the member's [`InterNodeTransport::confirm`].
     pub fn note_confirmed(&self, lane: Lane) {
         if let Some(count) = self.confirmations.get(usize::from(lane)) {
             count.fetch_add(1, Relaxed);
@@ -105,18 +105,18 @@ impl Destination {
 /// Delivers packets that arrive over the TLS connections to the packet threads. Holding it does not keep
 /// those threads running.
 #[derive(Clone)]
-pub struct Entrance {
-    shards: Arc<[Remote]>,
+pub struct TlsPacketSink {
+    shards: Arc<[MailboxSender]>,
 }
 
-impl std::fmt::Debug for Entrance {
+impl std::fmt::Debug for TlsPacketSink {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Entrance").finish_non_exhaustive()
     }
 }
 
-impl Entrance {
-    pub(super) fn new(shards: impl Iterator<Item = Remote>) -> Self {
+impl TlsPacketSink {
+    pub(super) fn new(shards: impl Iterator<Item = MailboxSender>) -> Self {
         Self {
             shards: shards.collect(),
         }
@@ -127,7 +127,10 @@ impl Entrance {
     pub fn take(&self, tunnel: TunnelId, packet: &[u8]) -> bool {
         let shard = &self.shards[tunnel.shard(self.shards.len())];
         let is_taken = packet.len() <= bundle::PACKET_MAX
-            && shard.passed.try_send(Parcel::of(tunnel.get(), packet)).is_ok();
+            && shard
+                .passed
+                .try_send(PacketBundle::with_packet(tunnel.get(), packet))
+                .is_ok();
         if is_taken {
             shard.wake.notify();
         }

@@ -1,8 +1,8 @@
 //! Follows the kernel's IPsec state, and publishes it to the packet threads ([`holdfast_dataplane::ipsec`]).
 //!
-//! The kernel is the only source, so Holdfast needs no connection to the IKE daemon. The monitor also keeps the guard
-//! policies installed, deletes the [`orphans`] of a crashed IKE daemon, and stops the fast path when a policy appears that
-//! the XDP program would bypass.
+//! The kernel is the only source, so Holdfast needs no connection to the IKE daemon. The monitor also keeps
+//! the guard policies installed, deletes the [`orphans`] of a crashed IKE daemon, and stops the fast path
+//! when a policy appears that the XDP program would bypass.
 
 mod associations;
 mod orphans;
@@ -19,7 +19,7 @@ use holdfast_dataplane::ipsec::{Association, Channels, Interface, Mode, Rules};
 use ipnet::IpNet;
 use socket2::{Domain, Socket, Type};
 
-use super::netlink::ipsec::{Notice, Policy};
+use super::netlink::ipsec::{Policy, XfrmNotification};
 use super::netlink::{Link, Netlink};
 use super::{Dataplane, socket};
 
@@ -37,7 +37,7 @@ const UNREACHED_MARK: u32 = 1 << 24;
 
 /// The IPsec state that the monitor has published.
 #[derive(Debug, Default)]
-pub struct View {
+pub struct IpsecSnapshot {
     /// The rules of the running configuration.
     pub rules: Arc<Rules>,
     /// The SAs and interfaces.
@@ -51,7 +51,7 @@ pub struct View {
 #[derive(Debug, Default)]
 pub struct Monitor {
     dataplane: Weak<Dataplane>,
-    view: ArcSwap<View>,
+    view: ArcSwap<IpsecSnapshot>,
     /// Locked from reading the kernel until publishing, so that an older view never replaces a newer one.
     settings: Mutex<Settings>,
     /// The socket for route lookups. It is reopened after an error.
@@ -84,7 +84,7 @@ impl Monitor {
         monitor.configure(config);
         let seen = Arc::downgrade(&monitor);
         let thread = std::thread::Builder::new().name("ipsec".to_owned());
-        thread.spawn(move || follow(&seen, notices))?;
+        thread.spawn(move || run_monitor(&seen, notices))?;
         Ok(monitor)
     }
 
@@ -103,7 +103,7 @@ impl Monitor {
     }
 
     /// The current state.
-    pub fn view(&self) -> Arc<View> {
+    pub fn view(&self) -> Arc<IpsecSnapshot> {
         self.view.load_full()
     }
 
@@ -171,7 +171,7 @@ impl Monitor {
             tracing::warn!(target: LOG_TARGET, "{problem}");
         }
         let rules = settings.rules.clone();
-        self.view.store(Arc::new(View {
+        self.view.store(Arc::new(IpsecSnapshot {
             rules,
             channels,
             problems,
@@ -184,14 +184,14 @@ impl Monitor {
         before: &Channels,
         problems: &mut Vec<String>,
     ) -> io::Result<Vec<Association>> {
-        let mut xfrm = Netlink::open_to(libc::NETLINK_XFRM)?;
+        let mut xfrm = Netlink::open_protocol(libc::NETLINK_XFRM)?;
         let mut policies = xfrm.ipsec_policies()?;
         self.note_policies(policies.iter().any(Policy::applies_to_plain_traffic));
         let Some(dataplane) = self.dataplane.upgrade().filter(|_| rules.demand(Mode::Transport)) else {
             return Ok(Vec::new());
         };
         socket::report_marks(&Socket::new(Domain::IPV4, Type::DGRAM, None)?)?;
-        let is_missing = |guard: &Policy| !policies.iter().any(|policy| policy.is(guard));
+        let is_missing = |guard: &Policy| !policies.iter().any(|policy| policy.is_installed_form_of(guard));
         for policy in guards(rules, dataplane.addresses()).filter(is_missing) {
             xfrm.add_guard(&policy)?;
         }
@@ -239,7 +239,7 @@ pub fn has_ike_daemon() -> Option<bool> {
 }
 
 /// The main loop of the monitor's thread.
-fn follow(seen: &Weak<Monitor>, mut notices: Option<Netlink>) {
+fn run_monitor(seen: &Weak<Monitor>, mut notices: Option<Netlink>) {
     let (mut has_changed, mut polled, mut pause) = (false, Instant::now(), Duration::ZERO);
     loop {
         let wait = if has_changed { pause } else { POLL }.saturating_sub(polled.elapsed());
@@ -249,13 +249,13 @@ fn follow(seen: &Weak<Monitor>, mut notices: Option<Netlink>) {
                 std::thread::sleep(wait);
                 // The kernel's IPsec module may have been loaded meanwhile.
                 notices = Netlink::watch_ipsec().ok();
-                notices
-                    .as_ref()
-                    .map_or(Notice::Nothing, |_| Notice::Changed(Vec::new()))
+                notices.as_ref().map_or(XfrmNotification::Nothing, |_| {
+                    XfrmNotification::Changed(Vec::new())
+                })
             }
         };
         let Some(monitor) = seen.upgrade() else { return };
-        if let Notice::Changed(added) = notice {
+        if let XfrmNotification::Changed(added) = notice {
             has_changed = true;
             // Stop the fast path immediately, without waiting for the pause.
             if added.iter().any(Policy::applies_to_plain_traffic) {

@@ -1,9 +1,9 @@
-//! Maintains routes to the TUN interface in the kernel's main table: for the blocks of fixed addresses, for subscriber networks
-//! outside the pools and blocks, and for prefixes that were added to a pool after startup. The routes for the initial pools are
-//! set up with the interface ([`super::tun`]).
+//! Maintains routes to the TUN interface in the kernel's main table: for the blocks of fixed addresses, for
+//! subscriber networks outside the pools and blocks, and for prefixes that were added to a pool after
+//! startup. The routes for the initial pools are set up with the interface ([`super::tun`]).
 //!
-//! A route that Holdfast did not create is never replaced, even if a RADIUS server assigns that network; the conflict is logged
-//! and the route is retried. All routes vanish with the interface.
+//! A route that Holdfast did not create is never replaced, even if a RADIUS server assigns that network; the
+//! conflict is logged and the route is retried. All routes vanish with the interface.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use super::{TunLink, clock};
 const LOG_TARGET: &str = "holdfast::io::kernel_routes";
 
 /// Interval for retrying failed route changes.
-const RETRY: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// `RT_TABLE_MAIN`.
 const MAIN: u32 = 254;
 
@@ -62,8 +62,8 @@ impl KernelRoutes {
         })
     }
 
-    /// Adds or removes the routes for the `changed` networks. Blocks. It must also be called now and then without a change, to
-    /// repair routes.
+    /// Adds or removes the routes for the `changed` networks. Blocks. It must also be called now and then
+    /// without a change, to repair routes.
     pub fn update(&mut self, mut changed: Vec<IpNet>, is_wanted: impl Fn(&IpNet) -> bool) {
         changed.extend(mem::take(&mut self.inherited));
         let restored = self.restored.load(Ordering::Acquire);
@@ -74,7 +74,7 @@ impl KernelRoutes {
             self.retry_at = Duration::ZERO;
         }
         if clock::since_boot() >= self.retry_at {
-            self.retry_at = clock::since_boot() + RETRY;
+            self.retry_at = clock::since_boot() + RETRY_INTERVAL;
             changed.extend(&self.failed);
         }
         // Additions first, so that a block and the networks in it replace each other without a gap.

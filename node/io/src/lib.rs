@@ -1,4 +1,4 @@
-//! The daemon's kernel interfaces: L2TP and RADIUS sockets, the TUN interface, netlink, XDP, the clock and
+//! The daemon's kernel interfaces: L2TP and CoA sockets, the TUN interface, netlink, XDP, the clock and
 //! the packet threads.
 //!
 //! ```text
@@ -50,11 +50,11 @@ pub mod xdp;
 
 pub use handle::{Dataplane, PppRoute, SendError};
 pub use inbound::Inbound;
-pub use inter_node::{Entrance, NotPassed, Passage};
+pub use inter_node::{InterNodeError, InterNodeTransport, TlsPacketSink};
 pub use kernel_routes::KernelRoutes;
-pub use process::thread_progress::{Condition, Pulse, Pulses};
+pub use process::thread_progress::{HealthAssessment, ProgressReporter, ThreadProgressRegistry};
 pub use socket::{SocketError, SocketGroup};
-pub use tun::{LeftTun, Tun, TunConfig, TunError, TunLink};
+pub use tun::{InheritedTun, Tun, TunConfig, TunError, TunLink};
 
 /// The largest UDP payload that is received or sent, in bytes. It is enough for jumbo frames.
 pub const MAX_DATAGRAM: usize = 9216;

@@ -12,7 +12,7 @@ use holdfast_protocol::TunnelId;
 
 use super::batch::Segments;
 use super::handle::PppRoute;
-use super::inter_node::bundle::Parcel;
+use super::inter_node::bundle::PacketBundle;
 use super::wake::Wake;
 
 /// Capacity of a shard's queue of table updates. When it is full, the sender blocks.
@@ -45,7 +45,7 @@ pub(crate) enum Outgoing {
 
 /// Datagrams that another shard received in one message.
 #[derive(Debug)]
-pub(crate) struct HandedOver {
+pub(crate) struct CrossShardDatagrams {
     pub(crate) from: SocketAddr,
     pub(crate) to: SocketAddr,
     /// The datagrams, concatenated.
@@ -57,7 +57,7 @@ pub(crate) struct HandedOver {
     pub(crate) via: Via,
 }
 
-impl HandedOver {
+impl CrossShardDatagrams {
     /// Returns the ranges of the datagrams in `octets`.
     pub(crate) fn segments(&self) -> Segments {
         Segments::new(0..self.octets.len(), self.segment)
@@ -68,29 +68,29 @@ impl HandedOver {
 pub(crate) struct Mailbox {
     pub(crate) updates: Receiver<TableUpdate>,
     pub(crate) outgoing: Receiver<Outgoing>,
-    pub(crate) handed_over: Receiver<HandedOver>,
-    pub(crate) passed: Receiver<Parcel>,
+    pub(crate) handed_over: Receiver<CrossShardDatagrams>,
+    pub(crate) passed: Receiver<PacketBundle>,
     pub(crate) wake: Arc<Wake>,
 }
 
 /// The sending ends of a packet thread's channels.
 #[derive(Clone)]
-pub(crate) struct Remote {
+pub(crate) struct MailboxSender {
     pub(crate) updates: Sender<TableUpdate>,
     pub(crate) outgoing: Sender<Outgoing>,
-    pub(crate) handed_over: Sender<HandedOver>,
-    pub(crate) passed: Sender<Parcel>,
+    pub(crate) handed_over: Sender<CrossShardDatagrams>,
+    pub(crate) passed: Sender<PacketBundle>,
     pub(crate) wake: Arc<Wake>,
 }
 
 /// Creates both ends of one shard's channels.
-pub(crate) fn open() -> io::Result<(Mailbox, Remote)> {
+pub(crate) fn open() -> io::Result<(Mailbox, MailboxSender)> {
     let (updates_sender, updates) = bounded(UPDATE_CAPACITY);
     let (outgoing_sender, outgoing) = bounded(OUTGOING_CAPACITY);
     let (handed_over_sender, handed_over) = bounded(HAND_OVER_CAPACITY);
     let (passed_sender, passed) = bounded(PASSED_CAPACITY);
     let wake = Arc::new(Wake::new()?);
-    let remote = Remote {
+    let remote = MailboxSender {
         updates: updates_sender,
         outgoing: outgoing_sender,
         handed_over: handed_over_sender,

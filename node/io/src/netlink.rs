@@ -23,15 +23,15 @@ use std::time::Duration;
 use ipnet::IpNet;
 use socket2::{Domain, Protocol, Socket, Type};
 
-pub use addresses::OwnAddress;
-pub use firewall::Filtering;
+pub use addresses::InterfaceAddress;
+pub use firewall::HostFirewall;
 pub use links::{Bond, Link, Vlan};
 pub use neighbours::Neighbour;
-pub use notrack::Untracked;
+pub use notrack::NotrackTable;
 pub(crate) use notrack::{NESTED, attributes};
 pub use port_guard::guard_ports;
 pub(crate) use route_lookup::attribute;
-pub use route_lookup::{Found, Hop, INTERNET, INTERNET6};
+pub use route_lookup::{Hop, INTERNET, INTERNET6, MatchedRoute};
 
 /// The `rtm_protocol` value of Holdfast's routes, by which BIRD recognizes them. Neither the kernel nor
 /// iproute2 assigns this value.
@@ -40,7 +40,7 @@ pub const ROUTE_PROTOCOL: u8 = 171;
 const HEADER: usize = 16;
 /// The kernel replies within the system call that sends the request, so a reply that takes this long will
 /// never arrive.
-const PATIENCE: Duration = Duration::from_secs(1);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A route through an interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,17 +74,17 @@ impl Netlink {
     /// # Errors
     /// The socket could not be created.
     pub fn open() -> io::Result<Self> {
-        Self::open_to(libc::NETLINK_ROUTE)
+        Self::open_protocol(libc::NETLINK_ROUTE)
     }
 
     /// Opens a socket for a netlink protocol such as `NETLINK_NETFILTER`.
     ///
     /// # Errors
     /// EPROTONOSUPPORT if the kernel lacks the protocol.
-    pub(crate) fn open_to(part: libc::c_int) -> io::Result<Self> {
+    pub(crate) fn open_protocol(part: libc::c_int) -> io::Result<Self> {
         let family = Domain::from(libc::AF_NETLINK);
         let socket = Socket::new(family, Type::RAW, Some(Protocol::from(part)))?;
-        socket.set_read_timeout(Some(PATIENCE))?;
+        socket.set_read_timeout(Some(REPLY_TIMEOUT))?;
         Ok(Self { socket, sequence: 0 })
     }
 
@@ -96,11 +96,11 @@ impl Netlink {
         let up = if up { libc::IFF_UP as u32 } else { 0 };
         let mut request = Request::new(libc::RTM_NEWLINK, 0);
         // struct ifinfomsg: family, padding, type, index, flags, change mask.
-        request.octets(&[libc::AF_UNSPEC as u8, 0, 0, 0]);
+        request.push_bytes(&[libc::AF_UNSPEC as u8, 0, 0, 0]);
         for word in [interface, up, libc::IFF_UP as u32] {
-            request.octets(&word.to_ne_bytes());
+            request.push_bytes(&word.to_ne_bytes());
         }
-        self.ask(request)
+        self.execute(request)
     }
 
     /// Adds a /32 or /128 address to an interface, for immediate use. Succeeds if the interface already has
@@ -114,11 +114,11 @@ impl Netlink {
         let length = IpNet::from(address).prefix_len();
         // struct ifaddrmsg: family, length of the prefix, flags, scope, index. Without NODAD an IPv6 address is
         // tentative for a second on some interfaces, and cannot be bound to.
-        request.octets(&[family(address), length, libc::IFA_F_NODAD as u8, 0]);
-        request.octets(&interface.to_ne_bytes());
+        request.push_bytes(&[family(address), length, libc::IFA_F_NODAD as u8, 0]);
+        request.push_bytes(&interface.to_ne_bytes());
         request.address(libc::IFA_LOCAL, address);
         request.address(libc::IFA_ADDRESS, address);
-        self.ask(request)
+        self.execute(request)
     }
 
     /// Adds a route. Succeeds if the route already exists.
@@ -126,7 +126,7 @@ impl Netlink {
     /// # Errors
     /// ENETDOWN or ENETUNREACH while the link is down.
     pub fn add_route(&mut self, route: &Route) -> io::Result<()> {
-        self.ask(route_request(
+        self.execute(route_request(
             libc::RTM_NEWROUTE,
             libc::NLM_F_CREATE | libc::NLM_F_REPLACE,
             route,
@@ -138,7 +138,7 @@ impl Netlink {
     /// # Errors
     /// EEXIST if a route of any origin has the same destination and metric.
     pub fn add_new_route(&mut self, route: &Route) -> io::Result<()> {
-        self.ask(route_request(
+        self.execute(route_request(
             libc::RTM_NEWROUTE,
             libc::NLM_F_CREATE | libc::NLM_F_EXCL,
             route,
@@ -150,19 +150,19 @@ impl Netlink {
     /// # Errors
     /// The kernel rejected the request.
     pub fn remove_route(&mut self, route: &Route) -> io::Result<()> {
-        match self.ask(route_request(libc::RTM_DELROUTE, 0, route)) {
+        match self.execute(route_request(libc::RTM_DELROUTE, 0, route)) {
             Err(error) if matches!(error.raw_os_error(), Some(libc::ESRCH | libc::ENODEV)) => Ok(()),
             outcome => outcome,
         }
     }
 
-    fn ask(&mut self, request: Request) -> io::Result<()> {
+    fn execute(&mut self, request: Request) -> io::Result<()> {
         self.sequence = self.sequence.wrapping_add(1);
         self.socket.write_all(&request.finish(self.sequence))?;
         loop {
             let mut answer = [0; 1024];
             let length = self.socket.read(&mut answer)?;
-            if let Some(outcome) = acknowledgement(&answer[..length], self.sequence) {
+            if let Some(outcome) = parse_ack(&answer[..length], self.sequence) {
                 return outcome;
             }
         }
@@ -171,7 +171,7 @@ impl Netlink {
 
 /// Parses the NLMSG_ERROR result of request `sequence`. Returns `None` for other messages, such as a late
 /// reply to an abandoned request.
-fn acknowledgement(answer: &[u8], sequence: u32) -> Option<io::Result<()>> {
+fn parse_ack(answer: &[u8], sequence: u32) -> Option<io::Result<()>> {
     let word = |at: usize| {
         let octets = answer.get(at..at + 4)?;
         Some(u32::from_ne_bytes(octets.try_into().expect("four octets")))
@@ -189,7 +189,7 @@ fn acknowledgement(answer: &[u8], sequence: u32) -> Option<io::Result<()>> {
 fn route_request(kind: u16, flags: libc::c_int, route: &Route) -> Request {
     let mut request = Request::new(kind, flags);
     // struct rtmsg: family, lengths of destination and source, TOS, table (by attribute), protocol, scope, type, flags.
-    request.octets(&[
+    request.push_bytes(&[
         family(route.to.addr()),
         route.to.prefix_len(),
         0,
@@ -199,7 +199,7 @@ fn route_request(kind: u16, flags: libc::c_int, route: &Route) -> Request {
         libc::RT_SCOPE_LINK,
         libc::RTN_UNICAST,
     ]);
-    request.octets(&0u32.to_ne_bytes());
+    request.push_bytes(&0u32.to_ne_bytes());
     request.address(libc::RTA_DST, route.to.network());
     request.attribute(libc::RTA_OIF, &route.interface.to_ne_bytes());
     request.attribute(libc::RTA_TABLE, &route.table.to_ne_bytes());
@@ -223,16 +223,16 @@ impl Request {
         request
     }
 
-    pub(crate) fn octets(&mut self, octets: &[u8]) {
+    pub(crate) fn push_bytes(&mut self, octets: &[u8]) {
         self.0.extend_from_slice(octets);
     }
 
     /// Appends a `struct rtattr`: length including the header, type, value, and padding to four bytes.
     pub(crate) fn attribute(&mut self, kind: u16, value: &[u8]) {
         let length = u16::try_from(4 + value.len()).expect("values are addresses and words");
-        self.octets(&length.to_ne_bytes());
-        self.octets(&kind.to_ne_bytes());
-        self.octets(value);
+        self.push_bytes(&length.to_ne_bytes());
+        self.push_bytes(&kind.to_ne_bytes());
+        self.push_bytes(value);
         self.0.resize(self.0.len().next_multiple_of(4), 0);
     }
 
@@ -268,18 +268,18 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_taken_by_its_sequence_number_and_may_be_short() {
+    fn ack_is_matched_by_sequence_number_and_truncated_ack_is_ignored() {
         let mut answer = vec![0; 20];
         answer[4..6].copy_from_slice(&(libc::NLMSG_ERROR as u16).to_ne_bytes());
         answer[8..12].copy_from_slice(&3u32.to_ne_bytes());
         answer[16..20].copy_from_slice(&(-libc::ENODEV).to_ne_bytes());
-        let error = acknowledgement(&answer, 3).expect("ours").expect_err("refused");
+        let error = parse_ack(&answer, 3).expect("ours").expect_err("refused");
         assert_eq!(error.raw_os_error(), Some(libc::ENODEV));
-        assert!(acknowledgement(&answer, 4).is_none());
+        assert!(parse_ack(&answer, 4).is_none());
         for length in 0..answer.len() {
-            assert!(acknowledgement(&answer[..length], 3).is_none());
+            assert!(parse_ack(&answer[..length], 3).is_none());
         }
         answer[16..20].fill(0);
-        assert!(acknowledgement(&answer, 3).expect("ours").is_ok());
+        assert!(parse_ack(&answer, 3).expect("ours").is_ok());
     }
 }

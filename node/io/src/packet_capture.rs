@@ -11,13 +11,13 @@ use tokio::sync::{Notify, mpsc};
 use super::clock;
 
 /// Maximum packets that a shard copies per second. The excess is counted as missed.
-pub(super) const TAPPED_PER_SECOND: u32 = 2_000;
+pub(super) const CAPTURES_PER_SECOND: u32 = 2_000;
 /// Maximum copies queued for the trace reader. The excess is counted as missed.
 const CAPACITY: usize = 8_192;
 
 /// A copy of a traced subscriber's packet.
 #[derive(Debug)]
-pub struct Tapped {
+pub struct CapturedPacket {
     /// Capture time in microseconds since 1970.
     pub at_us: u64,
     /// The packet's session.
@@ -31,19 +31,19 @@ pub struct Tapped {
 /// Capture state shared by the packet threads and the trace reader. While no trace is active, the cost per
 /// packet is one flag check.
 #[derive(Debug)]
-pub struct Tap {
+pub struct PacketCapture {
     is_open: AtomicBool,
     /// The traced sessions, sorted for binary search.
     sessions: ArcSwap<Vec<SessionIds>>,
-    copies: mpsc::Sender<Tapped>,
-    told: Mutex<Option<mpsc::Receiver<Tapped>>>,
+    copies: mpsc::Sender<CapturedPacket>,
+    told: Mutex<Option<mpsc::Receiver<CapturedPacket>>>,
     missed: AtomicU64,
     /// Whether a trace requests packets, even if no session matches it at the moment.
     is_wanted: AtomicBool,
     changed: Notify,
 }
 
-impl Default for Tap {
+impl Default for PacketCapture {
     fn default() -> Self {
         let (copies, told) = mpsc::channel(CAPACITY);
         Self {
@@ -58,7 +58,7 @@ impl Default for Tap {
     }
 }
 
-impl Tap {
+impl PacketCapture {
     /// Replaces the set of sessions whose packets are copied. `None` means that no trace requests packets.
     pub fn choose(&self, sessions: Option<Vec<SessionIds>>) {
         self.is_wanted.store(sessions.is_some(), Relaxed);
@@ -82,7 +82,7 @@ impl Tap {
     }
 
     /// Takes the receiver for the copied packets. Later calls return `None`.
-    pub fn copies(&self) -> Option<mpsc::Receiver<Tapped>> {
+    pub fn copies(&self) -> Option<mpsc::Receiver<CapturedPacket>> {
         self.told.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
@@ -92,7 +92,7 @@ impl Tap {
     }
 
     /// Returns the sessions whose packets are copied.
-    pub(super) fn chosen(&self) -> Arc<Vec<SessionIds>> {
+    pub(super) fn traced_sessions(&self) -> Arc<Vec<SessionIds>> {
         self.sessions.load_full()
     }
 
@@ -100,24 +100,24 @@ impl Tap {
         self.is_open.load(Relaxed)
     }
 
-    pub(super) fn is_chosen(&self, session: SessionIds) -> bool {
+    pub(super) fn is_traced(&self, session: SessionIds) -> bool {
         self.sessions.load().binary_search(&session).is_ok()
     }
 
-    pub(super) fn miss(&self) {
+    pub(super) fn count_missed(&self) {
         self.missed.fetch_add(1, Relaxed);
     }
 
     /// Queues a copy for the trace reader without blocking.
     pub(super) fn copy(&self, session: SessionIds, came: bool, packet: Vec<u8>) {
-        let copy = Tapped {
+        let copy = CapturedPacket {
             at_us: clock::unix().as_micros() as u64,
             session,
             came,
             packet,
         };
         if self.copies.try_send(copy).is_err() {
-            self.miss();
+            self.count_missed();
         }
     }
 }

@@ -1,16 +1,17 @@
-//! The event loop of a packet thread (the slow path), with its sockets, its TUN queue and its forwarding table.
+//! The event loop of a packet thread (the slow path), with its sockets, its TUN queue and its forwarding
+//! table.
 //!
-//! Each iteration waits, applies table updates, sends the control plane's messages, and then handles one bounded batch
-//! from each source. User data needs no allocation and no lock per packet; only packets for the control plane, for
-//! another shard or for another node are copied. Packets for the TUN queue are written at the end of their batch, so none waits for a later
-//! packet.
+//! Each iteration waits, applies table updates, sends the control plane's messages, and then handles one
+//! bounded batch from each source. User data needs no allocation and no lock per packet; only packets for the
+//! control plane, for another shard or for another node are copied. Packets for the TUN queue are written at
+//! the end of their batch, so none waits for a later packet.
 //!
-//! Updates are applied again between receiving a batch and processing it, so every update that was sent before a
-//! datagram arrived applies to that datagram.
+//! Updates are applied again between receiving a batch and processing it, so every update that was sent
+//! before a datagram arrived applies to that datagram.
 //!
-//! Before each batch, the thread checks whether this node may still forward. A node that has been isolated from its
-//! cluster for too long drops all user data and answers no echo requests, because the addresses may have been
-//! reassigned.
+//! Before each batch, the thread checks whether this node may still forward. A node that has been isolated
+//! from its cluster for too long drops all user data and answers no echo requests, because the addresses may
+//! have been reassigned.
 //!
 //! After a stall, the thread first clears the packets that have queued up ([`backlog`]).
 
@@ -21,35 +22,35 @@ use std::time::Duration;
 
 use holdfast_dataplane::ipsec::Mode;
 use holdfast_dataplane::offload::Coalescer;
-use holdfast_dataplane::uplink::Policy;
+use holdfast_dataplane::uplink::ShardPolicy;
 use holdfast_dataplane::{DropReason, ForwardingTable, ShardCounters, TableUpdate};
 use tokio::sync::mpsc;
 
 use super::batch::{ReceiveBatch, SendBatch};
-use super::event_limiter::Allowance;
-use super::icmp_source::Accepted;
+use super::event_limiter::PerSecondLimiter;
+use super::icmp_source::AcceptedSources;
 use super::inbound::Inbound;
-use super::inter_node::Passage;
-use super::inter_node::bundle::Parcel;
+use super::inter_node::InterNodeTransport;
+use super::inter_node::bundle::PacketBundle;
 use super::inter_node::sockets::Sockets;
-use super::mailbox::{Mailbox, Remote};
-use super::packet_capture::Tap;
-use super::path_mtu_query::PathProbe;
+use super::mailbox::{Mailbox, MailboxSender};
+use super::packet_capture::PacketCapture;
+use super::path_mtu_query::PathMtuQuery;
 use super::poller::Poller;
 use super::process::stall::StallDetector;
-use super::process::thread_progress::Pulse;
+use super::process::thread_progress::ProgressReporter;
 use super::socket::ShardSocket;
 use super::trunk::Trunks;
 use super::tun::{TunQueue, WriteRing};
 use super::xdp::Ring;
 use super::{MAX_DATAGRAM, clock};
-use anchored_sessions::Members;
-use backlog::Keep;
+use anchored_sessions::InterNodeIo;
+use backlog::BacklogFilter;
 use ethernet::Ethernet;
-use icmp_errors::Errors;
+use icmp_errors::IcmpErrors;
 use line_probes::Probing;
 use shaping::Shapers;
-use trace_capture::Tapping;
+use trace_capture::PacketTracer;
 
 mod anchored_sessions;
 mod backlog;
@@ -75,7 +76,7 @@ const LOG_TARGET: &str = "holdfast::io::shard";
 
 /// The settings, descriptors and channels that a packet thread starts with.
 pub(crate) struct Shard {
-    pub(crate) policy: Policy,
+    pub(crate) policy: ShardPolicy,
     pub(crate) sockets: Vec<ShardSocket>,
     pub(crate) tun: Option<TunQueue>,
     /// Delivers the fast path's ring, if one is ever created.
@@ -84,11 +85,11 @@ pub(crate) struct Shard {
     pub(crate) has_backlog: bool,
     pub(crate) mailbox: Mailbox,
     /// Mailboxes of all shards, including this one.
-    pub(crate) shards: Vec<Remote>,
+    pub(crate) shards: Vec<MailboxSender>,
     /// Channels to the control threads of all shards.
     pub(crate) inbound: Vec<mpsc::Sender<Inbound>>,
     /// Inter-node forwarding in a cluster, and this thread's sockets for it. Both are moved into the worker.
-    pub(crate) passage: Option<(Arc<dyn Passage>, Sockets)>,
+    pub(crate) passage: Option<(Arc<dyn InterNodeTransport>, Sockets)>,
     pub(crate) counters: Arc<ShardCounters>,
     pub(crate) stop: Arc<AtomicBool>,
     /// Milliseconds since boot until which user data may be forwarded.
@@ -97,13 +98,13 @@ pub(crate) struct Shard {
     /// unassigned.
     pub(crate) knows_until_ms: Arc<AtomicU64>,
     /// The local source addresses that the kernel accepts from the TUN device.
-    pub(crate) accepted: Accepted,
+    pub(crate) accepted: AcceptedSources,
     /// The trunks of Ethernet pseudowires, and the lease for them.
     pub(crate) trunks: Arc<Trunks>,
     /// Selects the packets to copy for an operator's packet trace.
-    pub(crate) tap: Arc<Tap>,
+    pub(crate) tap: Arc<PacketCapture>,
     /// Reports progress to the thread watchdog on each wakeup.
-    pub(crate) pulse: Pulse,
+    pub(crate) pulse: ProgressReporter,
 }
 
 impl Shard {
@@ -120,7 +121,7 @@ impl Shard {
         let ring = poller.reserve();
         let mut worker = Worker::new(self);
         let mut receive = ReceiveBatch::new();
-        let mut ready = Ready {
+        let mut ready = PollSet {
             trunks: poller.len(),
             poller,
             wake,
@@ -130,17 +131,17 @@ impl Shard {
             ring,
         };
         if worker.shard.has_backlog {
-            worker.clear_backlog(&mut receive, Keep::Nothing);
+            worker.clear_backlog(&mut receive, BacklogFilter::Nothing);
         }
         while !worker.shard.stop.load(Ordering::Acquire) {
-            worker.round(&mut ready, &mut receive);
+            worker.run_iteration(&mut ready, &mut receive);
         }
-        worker.send_last();
+        worker.drain_outgoing();
     }
 }
 
 /// The descriptors and their indexes in the poller.
-struct Ready {
+struct PollSet {
     poller: Poller,
     wake: usize,
     sockets: Vec<usize>,
@@ -164,9 +165,9 @@ struct Worker {
     /// Delivers the packets that the fast path redirects to the shaping queues.
     fast_ring: Option<Ring>,
     /// Packets of other shards' anchored sessions that were collected in this iteration, indexed by shard.
-    parcels: Vec<Parcel>,
+    parcels: Vec<PacketBundle>,
     /// Inter-node forwarding state. `None` on a standalone node.
-    members: Option<Members>,
+    members: Option<InterNodeIo>,
     /// The end of the ownership lease, as read before the latest table updates were applied. Trunks and MPPE
     /// keys need the lease.
     lease: Duration,
@@ -180,25 +181,25 @@ struct Worker {
     now: Duration,
     /// Whether user data may be forwarded. Checked before each batch.
     forwards: bool,
-    errors: Errors,
-    filter_answers: Allowance,
-    lcp_echoes: Allowance,
-    early: Allowance,
+    errors: IcmpErrors,
+    filter_answers: PerSecondLimiter,
+    lcp_echoes: PerSecondLimiter,
+    early: PerSecondLimiter,
     /// Rate limit for log lines about datagrams that should have been encrypted.
-    clear_text: Allowance,
-    tapping: Tapping,
+    clear_text: PerSecondLimiter,
+    tapping: PacketTracer,
     stall: StallDetector,
     /// Set while the backlog of a stall is cleared.
-    clearing: Option<Keep>,
+    clearing: Option<BacklogFilter>,
     shapers: Shapers,
-    paths: PathProbe,
+    paths: PathMtuQuery,
     /// Whether the thread has just slept. The first packet may then be the only one, so it is forwarded
     /// before the thread reads more.
     slept: bool,
 }
 
 /// A poll that takes longer than this has slept. A poll that returns immediately takes a tenth of this time.
-const SLEPT: Duration = Duration::from_micros(5);
+const SLEEP_THRESHOLD: Duration = Duration::from_micros(5);
 
 impl Worker {
     /// Counts dropped packets for the shard, and for the session at this index.
@@ -215,7 +216,8 @@ impl Worker {
         let offload = shard.tun.as_ref().map(TunQueue::offload).unwrap_or_default();
         let send = SendBatch::new(&shard.sockets);
         let ring = offload.header.then(WriteRing::open);
-        let lacks = usize::from(offload.lacks) + send.lacks() + usize::from(matches!(ring, Some(None)));
+        let lacks =
+            usize::from(offload.lacks) + send.sockets_without_gso() + usize::from(matches!(ring, Some(None)));
         shard.counters.count_fallbacks(lacks as u64);
         Self {
             table,
@@ -224,11 +226,13 @@ impl Worker {
             ring: ring.flatten(),
             leaving: vec![Vec::new(); shard.policy.shards],
             fast_ring: None,
-            parcels: (0..shard.policy.shards).map(|_| Parcel::default()).collect(),
+            parcels: (0..shard.policy.shards)
+                .map(|_| PacketBundle::default())
+                .collect(),
             members: shard
                 .passage
                 .take()
-                .map(|passage| Members::new(passage, &shard.policy)),
+                .map(|passage| InterNodeIo::new(passage, &shard.policy)),
             lease: Duration::ZERO,
             ethernet: Ethernet::default(),
             probing: Probing::new(now),
@@ -236,44 +240,44 @@ impl Worker {
             scratch: vec![0; MAX_DATAGRAM],
             now,
             forwards: false,
-            errors: Errors::new(shard.accepted, shard.policy.own_address),
-            filter_answers: Allowance::default(),
-            lcp_echoes: Allowance::default(),
-            early: Allowance::default(),
-            clear_text: Allowance::default(),
-            tapping: Tapping::new(Arc::clone(&shard.tap)),
+            errors: IcmpErrors::new(shard.accepted, shard.policy.own_address),
+            filter_answers: PerSecondLimiter::default(),
+            lcp_echoes: PerSecondLimiter::default(),
+            early: PerSecondLimiter::default(),
+            clear_text: PerSecondLimiter::default(),
+            tapping: PacketTracer::new(Arc::clone(&shard.tap)),
             stall: StallDetector::new(now),
             clearing: None,
             shapers: Shapers::default(),
-            paths: PathProbe::default(),
+            paths: PathMtuQuery::default(),
             slept: false,
             shard,
         }
     }
 
-    fn round(&mut self, ready: &mut Ready, receive: &mut ReceiveBatch) {
-        self.follow_trunks(&mut ready.poller, ready.trunks);
+    fn run_iteration(&mut self, ready: &mut PollSet, receive: &mut ReceiveBatch) {
+        self.sync_trunks(&mut ready.poller, ready.trunks);
         self.wait(ready, receive);
-        self.take_updates();
+        self.apply_table_updates();
         self.send_outgoing();
         // Handle datagrams from other shards first, because most are older than those in the sockets. They
         // reach the wrong shard when GRO coalesces one LAC's datagrams for several tunnels.
         if !self.shard.mailbox.handed_over.is_empty() {
-            self.look_for_stall(receive);
-            self.take_handed_over();
+            self.check_for_stall(receive);
+            self.receive_cross_shard();
         }
         for (socket, index) in ready.sockets.iter().enumerate() {
             if ready.poller.is_ready(*index) {
-                self.look_for_stall(receive);
+                self.check_for_stall(receive);
                 self.receive(socket, receive);
             }
         }
         if !self.shard.mailbox.passed.is_empty() {
-            self.look_for_stall(receive);
-            self.take_passed();
+            self.check_for_stall(receive);
+            self.receive_forwarded();
         }
         if ready.members.is_some_and(|index| ready.poller.is_ready(index)) {
-            self.look_for_stall(receive);
+            self.check_for_stall(receive);
             self.receive_from_members(receive);
         }
         if let Some(index) = ready.tun {
@@ -284,9 +288,9 @@ impl Worker {
                     "the TUN device was removed; this packet thread cannot forward packets to or from the \
                      core"
                 );
-                ready.poller.forget(index);
+                ready.poller.disable(index);
             } else if ready.poller.is_ready(index) {
-                self.look_for_stall(receive);
+                self.check_for_stall(receive);
                 self.read_tun();
             }
         }
@@ -296,14 +300,14 @@ impl Worker {
         self.send_shaped();
         self.flush();
         self.send_probes();
-        self.judge_too_big();
+        self.retry_oversized_datagrams();
     }
 
     /// Reads the fast path's ring, once there is one.
-    fn serve_ring(&mut self, ready: &mut Ready, receive: &mut ReceiveBatch) {
+    fn serve_ring(&mut self, ready: &mut PollSet, receive: &mut ReceiveBatch) {
         if self.fast_ring.is_some() {
             if ready.poller.is_ready(ready.ring) {
-                self.look_for_stall(receive);
+                self.check_for_stall(receive);
                 self.read_ring();
             }
         } else if let Ok(ring) = self.shard.coming_ring.try_recv() {
@@ -314,8 +318,8 @@ impl Worker {
     }
 
     /// Waits for a ready descriptor or a timer, and starts the iteration.
-    fn wait(&mut self, ready: &mut Ready, receive: &mut ReceiveBatch) {
-        let now = self.look_for_stall(receive);
+    fn wait(&mut self, ready: &mut PollSet, receive: &mut ReceiveBatch) {
+        let now = self.check_for_stall(receive);
         let mailbox = &self.shard.mailbox;
         let idle = mailbox.outgoing.is_empty() && mailbox.handed_over.is_empty() && mailbox.passed.is_empty();
         let timeout = if idle {
@@ -332,7 +336,7 @@ impl Worker {
         } else {
             Duration::ZERO
         };
-        self.stall.waits(now, timeout);
+        self.stall.begin_wait(now, timeout);
         ready
             .poller
             .wait(timeout)
@@ -340,13 +344,13 @@ impl Worker {
         if ready.poller.is_ready(ready.wake) {
             self.shard.mailbox.wake.clear();
         }
-        self.now = self.look_for_stall(receive);
-        self.slept = self.now.saturating_sub(now) > SLEPT;
+        self.now = self.check_for_stall(receive);
+        self.slept = self.now.saturating_sub(now) > SLEEP_THRESHOLD;
         self.shard.pulse.beat(self.now);
     }
 
     /// Applies the table updates that are queued now. Later updates wake the thread again.
-    fn take_updates(&mut self) {
+    fn apply_table_updates(&mut self) {
         for _ in 0..self.shard.mailbox.updates.len() {
             let Ok(update) = self.shard.mailbox.updates.try_recv() else {
                 return;
@@ -363,9 +367,9 @@ impl Worker {
                     .for_each(|socket| _ = socket.report_marks());
             }
             if let TableUpdate::Attach(ids, is_attached) = update {
-                self.note_attached(ids, is_attached);
+                self.on_attachment_change(ids, is_attached);
             }
-            self.follow_lines(&update);
+            self.update_probe_schedule(&update);
             self.table.apply(update);
         }
     }

@@ -11,13 +11,13 @@ use holdfast_dataplane::path_mtu::UNLIMITED;
 use libc::{c_int, socklen_t};
 use nix::ifaddrs::{InterfaceAddress, getifaddrs};
 
-use super::tun::{ioctl, request};
+use super::tun::{ioctl, new_ifreq};
 
 /// Queries path MTUs. Caches one socket for each local address that LACs send to.
 #[derive(Debug, Default)]
-pub struct PathProbe(Vec<(IpAddr, UdpSocket)>);
+pub struct PathMtuQuery(Vec<(IpAddr, UdpSocket)>);
 
-impl PathProbe {
+impl PathMtuQuery {
     /// Returns the path MTU from `local` to `peer` in bytes.
     ///
     /// # Errors
@@ -54,7 +54,7 @@ pub fn interface_mtu(own: IpAddr) -> Option<u16> {
     };
     let interface = getifaddrs().ok()?.find(|interface| has_it(interface).is_some())?;
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).ok()?;
-    let mut request = request(&interface.interface_name);
+    let mut request = new_ifreq(&interface.interface_name);
     // SAFETY: SIOCGIFMTU takes an ifreq, and fills the union field that is read afterwards.
     let mtu = unsafe {
         ioctl(socket.as_raw_fd(), libc::SIOCGIFMTU, &mut request).ok()?;
@@ -93,8 +93,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_kernel_says_what_a_route_takes() {
-        let mut probe = PathProbe::default();
+    fn path_and_interface_mtu_are_read_from_the_kernel() {
+        let mut probe = PathMtuQuery::default();
         for home in ["127.0.0.1:1701", "[::1]:1701"] {
             let home: SocketAddr = home.parse().expect("an address");
             let mtu = [None, Some(home.ip())].map(|local| probe.mtu(local, home).expect("there is a route"));

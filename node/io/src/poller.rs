@@ -79,7 +79,7 @@ impl Poller {
     }
 
     /// Stops polling a descriptor by setting it to -1, which poll(2) ignores.
-    pub(crate) fn forget(&mut self, index: usize) {
+    pub(crate) fn disable(&mut self, index: usize) {
         self.descriptors[index].fd = -1;
         self.descriptors[index].revents = 0;
     }

@@ -1,9 +1,9 @@
-//! The L2TP sockets (RFC 2661 §8.1): one `SO_REUSEPORT` group per listen address, with one socket per shard, and as many raw
-//! sockets for L2TPv3 over IP.
+//! The L2TP sockets (RFC 2661 §8.1): one `SO_REUSEPORT` group per listen address, with one socket per shard,
+//! and as many raw sockets for L2TPv3 over IP.
 //!
-//! A second daemon that sets `SO_REUSEPORT` would silently join the group. A plain bind without the option therefore
-//! comes first, and fails if the port is in use. Sockets that are inherited from the previous process are used as they
-//! are, so the port never closes.
+//! A second daemon that sets `SO_REUSEPORT` would silently join the group. A plain bind without the option
+//! therefore comes first, and fails if the port is in use. Sockets that are inherited from the previous
+//! process are used as they are, so the port never closes.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -147,16 +147,20 @@ impl SocketGroup {
             if addresses.contains(address) {
                 return Err(SocketError::Twice { address: *address });
             }
-            let is_ours = first_at(&left, *address).is_some();
-            addresses.push(if is_ours { *address } else { probe(*address)? });
+            let is_ours = find_bound_to(&left, *address).is_some();
+            addresses.push(if is_ours {
+                *address
+            } else {
+                check_address_is_free(*address)?
+            });
         }
         let mut by_shard: Vec<Vec<ShardSocket>> = (0..shards).map(|_| Vec::new()).collect();
         let mut refused = None;
         for address in &addresses {
             for (shard, sockets) in by_shard.iter_mut().enumerate() {
-                let socket = next_of_group(&mut left, *address)?;
+                let socket = adopt_or_open(&mut left, *address)?;
                 if shard == 0 {
-                    steer(&socket, *address, shards)?;
+                    attach_steering(&socket, *address, shards)?;
                 }
                 // GRO delivers many equally sized datagrams from one sender in one message.
                 refused = refused.or(set_option(&socket, libc::SOL_UDP, libc::UDP_GRO, 1).err());
@@ -193,12 +197,15 @@ impl SocketGroup {
             for shard in 0..shards {
                 opened.push((
                     shard,
-                    open_raw(ip, steering::over_ip(shard as u32, shards as u32, ip.is_ipv6()))?,
+                    open_raw(
+                        ip,
+                        steering::raw_socket_filter(shard as u32, shards as u32, ip.is_ipv6()),
+                    )?,
                 ));
             }
-            // The kernel answers "protocol unreachable" if all sockets are full, as they are while only the keeper holds
-            // them. This one never fills up.
-            opened.push((0, open_raw(ip, steering::nothing())?));
+            // The kernel answers "protocol unreachable" if all sockets are full, as they are while only the
+            // keeper holds them. This one never fills up.
+            opened.push((0, open_raw(ip, steering::drop_all())?));
         }
         opened
             .into_iter()
@@ -255,8 +262,8 @@ pub(super) fn set_filter(socket: &Socket, mut filter: Vec<libc::sock_filter>) ->
     )
 }
 
-/// With a `size`, the kernel fragments a datagram that exceeds its route's MTU or, in IPv6, that size. Without one, it refuses a
-/// datagram that exceeds the interface's MTU. In both cases it sets no DF bit.
+/// With a `size`, the kernel fragments a datagram that exceeds its route's MTU or, in IPv6, that size.
+/// Without one, it refuses a datagram that exceeds the interface's MTU. In both cases it sets no DF bit.
 fn set_fragmenting(socket: &Socket, ipv6: bool, size: Option<u16>) -> io::Result<()> {
     const IPV6_MTU_MIN: u16 = 1280;
     // Both families use the same values.
@@ -276,13 +283,13 @@ fn program(instructions: &mut [libc::sock_filter]) -> libc::sock_fprog {
     }
 }
 
-fn first_at(sockets: &[Socket], address: SocketAddr) -> Option<usize> {
+fn find_bound_to(sockets: &[Socket], address: SocketAddr) -> Option<usize> {
     let bound = |socket: &Socket| socket.local_addr().ok()?.as_socket();
     sockets.iter().position(|socket| bound(socket) == Some(address))
 }
 
-fn next_of_group(left: &mut Vec<Socket>, address: SocketAddr) -> Result<Socket, SocketError> {
-    let Some(at) = first_at(left, address) else {
+fn adopt_or_open(left: &mut Vec<Socket>, address: SocketAddr) -> Result<Socket, SocketError> {
+    let Some(at) = find_bound_to(left, address) else {
         let socket = open(address, true)?;
         return bind(&socket, address).map(|()| socket);
     };
@@ -317,7 +324,7 @@ fn dropped_so_far(socket: &Socket) -> u32 {
 
 /// Checks that the address is free by binding briefly without SO_REUSEPORT. Returns the address with its
 /// actual port.
-fn probe(address: SocketAddr) -> Result<SocketAddr, SocketError> {
+fn check_address_is_free(address: SocketAddr) -> Result<SocketAddr, SocketError> {
     let socket = open(address, false)?;
     bind(&socket, address)?;
     let bound = socket.local_addr().map_err(|source| SocketError::Io {
@@ -405,7 +412,7 @@ pub(super) fn report_marks(socket: &Socket) -> io::Result<()> {
 
 /// Attaches the steering program to the group of `socket`. Until all sockets have joined, the kernel
 /// distributes datagrams for the missing sockets by hash, and the receiving shards forward them.
-fn steer(socket: &Socket, address: SocketAddr, shards: usize) -> Result<(), SocketError> {
+fn attach_steering(socket: &Socket, address: SocketAddr, shards: usize) -> Result<(), SocketError> {
     let program = steering::program(shards as u32, address.is_ipv6());
     attach(socket, program).map_err(|source| SocketError::Io {
         address,
@@ -454,7 +461,7 @@ mod tests {
     }
 
     /// Waits for a datagram, and returns the shard whose socket received it.
-    fn taker(group: &SocketGroup) -> Option<usize> {
+    fn receiving_shard(group: &SocketGroup) -> Option<usize> {
         let mut buffer = [std::mem::MaybeUninit::uninit(); 64];
         (0..200).find_map(|_| {
             let found = group
@@ -468,7 +475,7 @@ mod tests {
         })
     }
 
-    fn steers(listen: &str) {
+    fn assert_steering(listen: &str) {
         let group = open_on(listen, 3);
         let sender = UdpSocket::bind(listen).expect("a loopback socket");
         for id in [1u16, 2, 3, 0x0100, 0x0102, 0x1234, 0xffff, 0xff00, 0x00ff] {
@@ -480,7 +487,7 @@ mod tests {
                 sender
                     .send_to(datagram, group.addresses()[0])
                     .expect("loopback takes it");
-                assert_eq!(taker(&group), Some(expected), "{id:#06x}");
+                assert_eq!(receiving_shard(&group), Some(expected), "{id:#06x}");
             }
         }
         let sccrq = [0xc8, 2, 0, 12, 0, 0, 0, 0, 0, 0, 0, 0];
@@ -490,22 +497,22 @@ mod tests {
                 .send_to(&sccrq, group.addresses()[0])
                 .expect("loopback takes it");
             let port = sender.local_addr().expect("it is bound").port();
-            assert_eq!(taker(&group), Some(usize::from(port) % 3));
+            assert_eq!(receiving_shard(&group), Some(usize::from(port) % 3));
         }
     }
 
     #[test]
     fn the_kernel_steers_ipv4() {
-        steers("127.0.0.1:0");
+        assert_steering("127.0.0.1:0");
     }
 
     #[test]
     fn the_kernel_steers_ipv6() {
-        steers("[::1]:0");
+        assert_steering("[::1]:0");
     }
 
     #[test]
-    fn what_the_kernel_dropped_is_the_difference_though_the_total_wraps() {
+    fn drop_count_handles_counter_wraparound() {
         let group = open_on("127.0.0.1:0", 1);
         let socket = &group.by_shard[0][0];
         let dropped = [3, 3, u32::MAX, 1].map(|total| socket.newly_dropped(total));
@@ -513,7 +520,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_daemon_is_told_that_the_address_is_in_use() {
+    fn second_daemon_gets_address_in_use_error() {
         let group = open_on("127.0.0.1:0", 2);
         let taken = group.addresses()[0];
         let error = SocketGroup::open(&[taken], 2).expect_err("it is taken");
@@ -534,7 +541,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_of_another_host_is_named() {
+    fn non_local_listen_address_is_reported() {
         let foreign = "192.0.2.77:1701".parse().expect("an address");
         let error = SocketGroup::open(&[foreign], 1).expect_err("not ours");
         assert!(matches!(error, SocketError::AddressNotAvailable { address } if address == foreign));

@@ -35,7 +35,7 @@ const LENGTH: u32 = 0x4000;
 /// The bit that tells version 3 from version 2.
 const ODD_VERSION: u32 = 0x0001;
 
-const fn step(code: u16, k: u32) -> sock_filter {
+const fn instruction(code: u16, k: u32) -> sock_filter {
     sock_filter {
         code,
         jt: 0,
@@ -53,23 +53,23 @@ pub(crate) fn program(shards: u32, ipv6: bool) -> Vec<sock_filter> {
     let network = BPF_NET_OFF as u32; // a negative offset: from the network header instead of the payload
     // The ID is at offset 4 if there is a Length field or the version is 3, and otherwise at offset 2.
     let mut program = vec![
-        /* 0 */ step(code::LOAD_HALF, 0),
+        /* 0 */ instruction(code::LOAD_HALF, 0),
         /* 1 */ jump(code::JUMP_ANY_BIT, LENGTH | ODD_VERSION, 2, 0),
-        /* 2 */ step(code::LOAD_HALF, 2),
-        /* 3 */ step(code::JUMP, 1),
-        /* 4 */ step(code::LOAD_HALF, 4),
+        /* 2 */ instruction(code::LOAD_HALF, 2),
+        /* 3 */ instruction(code::JUMP, 1),
+        /* 4 */ instruction(code::LOAD_HALF, 4),
     ];
     program.extend(shard_of_tunnel(shards));
-    program.push(step(code::RETURN, 0));
+    program.push(instruction(code::RETURN, 0));
     // Tunnel ID 0. The source port is the first field of the UDP header.
     if ipv6 {
-        program.push(step(code::LOAD_HALF, network.wrapping_add(40)));
+        program.push(instruction(code::LOAD_HALF, network.wrapping_add(40)));
     } else {
-        program.push(step(code::LOAD_X_IPV4_HEADER, network));
-        program.push(step(code::LOAD_HALF_AT_X, network));
+        program.push(instruction(code::LOAD_X_IPV4_HEADER, network));
+        program.push(instruction(code::LOAD_HALF_AT_X, network));
     }
-    program.push(step(code::MODULO, shards));
-    program.push(step(code::RETURN, 0));
+    program.push(instruction(code::MODULO, shards));
+    program.push(instruction(code::RETURN, 0));
     program
 }
 
@@ -78,13 +78,13 @@ pub(crate) fn program(shards: u32, ipv6: bool) -> Vec<sock_filter> {
 fn shard_of_tunnel(shards: u32) -> [sock_filter; 8] {
     [
         jump(code::JUMP_EQUAL, 0, 8, 0),
-        step(code::STORE, 0),
-        step(code::SHIFT_RIGHT, 8),
-        step(code::TO_X, 0),
-        step(code::LOAD_MEMORY, 0),
-        step(code::AND, 0xff),
-        step(code::ADD_X, 0),
-        step(code::MODULO, shards),
+        instruction(code::STORE, 0),
+        instruction(code::SHIFT_RIGHT, 8),
+        instruction(code::TO_X, 0),
+        instruction(code::LOAD_MEMORY, 0),
+        instruction(code::AND, 0xff),
+        instruction(code::ADD_X, 0),
+        instruction(code::MODULO, shards),
     ]
 }
 
@@ -92,39 +92,39 @@ fn shard_of_tunnel(shards: u32) -> [sock_filter; 8] {
 /// packet, so each filter accepts only those of its own shard. An SCCRQ is steered by its source address.
 ///
 /// The filter's offsets are relative to the IP header for IPv4, and to the payload for IPv6.
-pub(crate) fn over_ip(shard: u32, shards: u32, ipv6: bool) -> Vec<sock_filter> {
+pub(crate) fn raw_socket_filter(shard: u32, shards: u32, ipv6: bool) -> Vec<sock_filter> {
     let (to_payload, source_end) = match ipv6 {
-        true => (step(code::LOAD_X_CONSTANT, 0), 20),
-        false => (step(code::LOAD_X_IPV4_HEADER, 0), 12),
+        true => (instruction(code::LOAD_X_CONSTANT, 0), 20),
+        false => (instruction(code::LOAD_X_IPV4_HEADER, 0), 12),
     };
     let mut program = vec![
         to_payload,
-        step(code::LOAD_WORD_AT_X, 0),
+        instruction(code::LOAD_WORD_AT_X, 0),
         jump(code::JUMP_EQUAL, 0, 0, 1),
         // Session ID 0 marks a control message, so load its Control Connection ID.
-        step(code::LOAD_WORD_AT_X, 8),
-        step(code::SHIFT_RIGHT, 16),
+        instruction(code::LOAD_WORD_AT_X, 8),
+        instruction(code::SHIFT_RIGHT, 16),
     ];
     program.extend(shard_of_tunnel(shards));
     program.extend([
-        step(code::JUMP, 2),
-        step(code::LOAD_WORD, (BPF_NET_OFF as u32).wrapping_add(source_end)),
-        step(code::MODULO, shards),
+        instruction(code::JUMP, 2),
+        instruction(code::LOAD_WORD, (BPF_NET_OFF as u32).wrapping_add(source_end)),
+        instruction(code::MODULO, shards),
         jump(code::JUMP_EQUAL, shard, 0, 1),
-        step(code::RETURN_CONSTANT, u32::MAX),
-        step(code::RETURN_CONSTANT, 0),
+        instruction(code::RETURN_CONSTANT, u32::MAX),
+        instruction(code::RETURN_CONSTANT, 0),
     ]);
     program
 }
 
 /// A socket filter that passes nothing.
-pub(crate) fn nothing() -> Vec<sock_filter> {
-    vec![step(code::RETURN_CONSTANT, 0)]
+pub(crate) fn drop_all() -> Vec<sock_filter> {
+    vec![instruction(code::RETURN_CONSTANT, 0)]
 }
 
 /// A socket filter that passes everything.
-pub(crate) fn everything() -> Vec<sock_filter> {
-    vec![step(code::RETURN_CONSTANT, u32::MAX)]
+pub(crate) fn accept_all() -> Vec<sock_filter> {
+    vec![instruction(code::RETURN_CONSTANT, u32::MAX)]
 }
 
 /// The filter of one shard's packet socket on a trunk: it passes the tagged frames of that shard's VLANs.
@@ -133,28 +133,28 @@ pub(crate) fn by_vlan(shard: u32, shards: u32) -> Vec<sock_filter> {
     const VLAN_TAG: u32 = (libc::SKF_AD_OFF + 44).cast_unsigned();
     const HAS_VLAN_TAG: u32 = (libc::SKF_AD_OFF + 48).cast_unsigned();
     vec![
-        step(code::LOAD_WORD, HAS_VLAN_TAG),
+        instruction(code::LOAD_WORD, HAS_VLAN_TAG),
         jump(code::JUMP_EQUAL, 0, 5, 0),
-        step(code::LOAD_WORD, VLAN_TAG),
-        step(code::AND, 0x0fff),
-        step(code::MODULO, shards),
+        instruction(code::LOAD_WORD, VLAN_TAG),
+        instruction(code::AND, 0x0fff),
+        instruction(code::MODULO, shards),
         jump(code::JUMP_EQUAL, shard, 0, 1),
-        step(code::RETURN_CONSTANT, u32::MAX),
-        step(code::RETURN_CONSTANT, 0),
+        instruction(code::RETURN_CONSTANT, u32::MAX),
+        instruction(code::RETURN_CONSTANT, 0),
     ]
 }
 
-/// The program for the cluster port, whose first socket belongs to the peers thread. A datagram that begins with `magic`
-/// goes to one of the `shards` further sockets, by the 16-bit number at `lane_at`.
+/// The program for the cluster port, whose first socket belongs to the peers thread. A datagram that begins
+/// with `magic` goes to one of the `shards` further sockets, by the 16-bit number at `lane_at`.
 pub(crate) fn by_lane(magic: u32, lane_at: u32, shards: u32) -> Vec<sock_filter> {
     vec![
-        step(code::LOAD_WORD, 0),
+        instruction(code::LOAD_WORD, 0),
         jump(code::JUMP_EQUAL, magic, 1, 0),
-        step(code::RETURN_CONSTANT, 0),
-        step(code::LOAD_HALF, lane_at),
-        step(code::MODULO, shards),
-        step(code::ADD, 1),
-        step(code::RETURN, 0),
+        instruction(code::RETURN_CONSTANT, 0),
+        instruction(code::LOAD_HALF, lane_at),
+        instruction(code::MODULO, shards),
+        instruction(code::ADD, 1),
+        instruction(code::RETURN, 0),
     ]
 }
 
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn every_tunnel_id_goes_where_its_shard_is() {
+    fn every_tunnel_id_is_steered_to_its_shard() {
         for shards in 1..=16u32 {
             let program = program(shards, false);
             for id in 1..=u16::MAX {
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn tunnel_id_zero_goes_by_source_port() {
+    fn tunnel_id_zero_is_steered_by_source_port() {
         for shards in 1..=16u32 {
             for port in [1u16, 1701, 1702, 40_000, 65_535] {
                 let [high, low] = port.to_be_bytes();

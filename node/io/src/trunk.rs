@@ -1,7 +1,7 @@
 //! The trunks of Ethernet pseudowires: one packet socket for each trunk and packet thread (packet(7)).
 //!
-//! Holdfast reads and writes the VLAN tags itself, so the kernel needs no interface for a VLAN. All frames of one pseudowire
-//! reach the same thread, which keeps their order.
+//! Holdfast reads and writes the VLAN tags itself, so the kernel needs no interface for a VLAN. All frames of
+//! one pseudowire reach the same thread, which keeps their order.
 
 mod batch;
 
@@ -51,7 +51,8 @@ pub struct Trunk {
     pub refused: Vec<Vlan>,
 }
 
-/// The sockets of one trunk, by shard. Closing them takes some milliseconds each, so no packet thread should hold the last reference.
+/// The sockets of one trunk, by shard. Closing them takes some milliseconds each, so no packet thread should
+/// hold the last reference.
 #[derive(Debug)]
 pub struct TrunkSockets {
     /// The index of the interface.
@@ -125,8 +126,8 @@ impl TrunkSockets {
     pub fn open(interface: u32, is_whole: bool, shards: usize) -> io::Result<Self> {
         let shards = shards as u32;
         let filter = |shard| match is_whole {
-            true if shard == interface % shards => steering::everything(),
-            true => steering::nothing(),
+            true if shard == interface % shards => steering::accept_all(),
+            true => steering::drop_all(),
             false => steering::by_vlan(shard, shards),
         };
         let by_shard = (0..shards).map(|shard| open(interface, filter(shard)));

@@ -21,12 +21,12 @@ use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use libc::{c_int, ifreq};
 use socket2::{Domain, Socket, Type};
 
-use super::icmp_source::Accepted;
+use super::icmp_source::AcceptedSources;
 use super::netlink::{Netlink, Route};
 
 pub use offload::Offload;
 pub(crate) use queue::TunQueue;
-pub(crate) use uring_writes::{LEAST_WRITES, WriteRing, Written};
+pub(crate) use uring_writes::{MIN_RING_WRITES, WriteCounts, WriteRing};
 
 const CLONE_DEVICE: &str = "/dev/net/tun";
 
@@ -118,12 +118,12 @@ pub enum TunError {
 pub struct Tun {
     queues: Vec<TunQueue>,
     link: TunLink,
-    accepted: Accepted,
+    accepted: AcceptedSources,
 }
 
 /// A TUN device inherited from the previous process, with the same name, addresses and offload setting.
 #[derive(Debug)]
-pub struct LeftTun {
+pub struct InheritedTun {
     /// The device's [`Tun::descriptor`].
     pub queue: File,
     /// The routes that the previous process added.
@@ -144,7 +144,7 @@ impl Tun {
     /// # Errors
     /// Returns the first error, and removes the device again.
     pub fn open(config: &TunConfig, queues: usize) -> Result<Self, TunError> {
-        Self::make(config, queues, None)
+        Self::create_or_attach(config, queues, None)
     }
 
     /// Like [`Self::open`], but reuses an inherited device. Routes that are still configured stay installed
@@ -152,8 +152,8 @@ impl Tun {
     ///
     /// # Errors
     /// Returns the first error.
-    pub fn adopt(config: &TunConfig, queues: usize, left: LeftTun) -> Result<Self, TunError> {
-        let tun = Self::make(config, queues, Some(left.queue.into()))?;
+    pub fn adopt(config: &TunConfig, queues: usize, left: InheritedTun) -> Result<Self, TunError> {
+        let tun = Self::create_or_attach(config, queues, Some(left.queue.into()))?;
         let stays = |to: &IpNet| match to {
             IpNet::V4(to) => config.routes.contains(to),
             IpNet::V6(to) => config.routes6.contains(to),
@@ -164,7 +164,7 @@ impl Tun {
         Ok(tun)
     }
 
-    fn make(config: &TunConfig, queues: usize, first: Option<OwnedFd>) -> Result<Self, TunError> {
+    fn create_or_attach(config: &TunConfig, queues: usize, first: Option<OwnedFd>) -> Result<Self, TunError> {
         let is_there = first.is_some();
         let name = || config.name.clone();
         if config.name.is_empty()
@@ -197,12 +197,12 @@ impl Tun {
         Ok(Self {
             queues,
             link,
-            accepted: Accepted::by_device(&config.name),
+            accepted: AcceptedSources::by_device(&config.name),
         })
     }
 
     /// Returns the local source addresses that the kernel accepts from the device.
-    pub(crate) fn accepted(&self) -> Accepted {
+    pub(crate) fn accepted(&self) -> AcceptedSources {
         self.accepted
     }
 
@@ -267,7 +267,7 @@ impl TunLink {
             }
         };
         let socket = Socket::new(Domain::IPV4, Type::DGRAM, None).map_err(fail("socket"))?;
-        let control = Control {
+        let control = IoctlSocket {
             socket,
             name: &config.name,
         };
@@ -330,10 +330,10 @@ impl TunLink {
 
 /// Whether a queue still belongs to a device of this name.
 pub fn is_queue_of(queue: &File, name: &str) -> bool {
-    let mut found = request("");
+    let mut found = new_ifreq("");
     // SAFETY: TUNGETIFF writes one ifreq, which `found` is.
     let asked = unsafe { ioctl(queue.as_raw_fd(), libc::TUNGETIFF, &mut found) };
-    asked.is_ok() && found.ifr_name == request(name).ifr_name
+    asked.is_ok() && found.ifr_name == new_ifreq(name).ifr_name
 }
 
 /// Opens all queues. Unless `first` is given, the first queue creates the device, and fails if it exists. A
@@ -382,7 +382,7 @@ fn attach(config: &TunConfig, header: bool, first: bool) -> Result<OwnedFd, TunE
                 source,
             },
         })?;
-    let mut request = request(&config.name);
+    let mut request = new_ifreq(&config.name);
     let exclusive = if first { libc::IFF_TUN_EXCL } else { 0 };
     let header = if header { libc::IFF_VNET_HDR } else { 0 };
     let flags = libc::IFF_TUN | libc::IFF_NO_PI | libc::IFF_MULTI_QUEUE | header | exclusive;
@@ -402,27 +402,27 @@ fn attach(config: &TunConfig, header: bool, first: bool) -> Result<OwnedFd, TunE
 }
 
 /// A socket for the ioctl(2) calls that configure an interface.
-struct Control<'a> {
+struct IoctlSocket<'a> {
     socket: Socket,
     name: &'a str,
 }
 
-impl Control<'_> {
+impl IoctlSocket<'_> {
     /// Sets the address, which becomes a /32 on a point-to-point device.
     fn set_address(&self, address: Ipv4Addr) -> io::Result<()> {
-        let mut request = request(self.name);
+        let mut request = new_ifreq(self.name);
         request.ifr_ifru.ifru_addr = socket_address(address);
         self.ioctl(libc::SIOCSIFADDR, &mut request)
     }
 
     fn set_mtu(&self, mtu: u16) -> io::Result<()> {
-        let mut request = request(self.name);
+        let mut request = new_ifreq(self.name);
         request.ifr_ifru.ifru_mtu = c_int::from(mtu);
         self.ioctl(libc::SIOCSIFMTU, &mut request)
     }
 
     fn set_up(&self) -> io::Result<()> {
-        let mut request = request(self.name);
+        let mut request = new_ifreq(self.name);
         self.ioctl(libc::SIOCGIFFLAGS, &mut request)?;
         // SAFETY: SIOCGIFFLAGS has just filled this field.
         let flags = unsafe { request.ifr_ifru.ifru_flags };
@@ -431,7 +431,7 @@ impl Control<'_> {
     }
 
     fn add_route(&self, route: Ipv4Net) -> io::Result<()> {
-        let mut name: [c_char; libc::IFNAMSIZ] = request(self.name).ifr_name;
+        let mut name: [c_char; libc::IFNAMSIZ] = new_ifreq(self.name).ifr_name;
         // SAFETY: rtentry is a plain C struct for which all zeros is valid.
         let mut entry: libc::rtentry = unsafe { std::mem::zeroed() };
         entry.rt_dst = socket_address(route.network());
@@ -466,7 +466,7 @@ pub(super) unsafe fn ioctl<T>(fd: RawFd, number: libc::c_ulong, argument: &mut T
 }
 
 /// Builds an `ifreq` for the interface `name`, whose length must have been checked (see [`Tun::open`]).
-pub(super) fn request(name: &str) -> ifreq {
+pub(super) fn new_ifreq(name: &str) -> ifreq {
     // SAFETY: ifreq is a plain C struct for which all zeros is valid.
     let mut request: ifreq = unsafe { std::mem::zeroed() };
     for (to, from) in request.ifr_name.iter_mut().zip(name.bytes()) {
@@ -493,7 +493,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_no_device_can_have_is_refused_before_anything_is_opened() {
+    fn invalid_name_or_mtu_is_rejected_before_opening_the_device() {
         let good = TunConfig {
             name: "hf0".into(),
             address: [10, 0, 0, 1].into(),

@@ -4,7 +4,7 @@
 //! Each forwarding table update goes to the BPF maps first and then to the packet threads, in the same call
 //! ([`holdfast_dataplane::xdp`]). A packet that arrives later therefore sees the change on either path. A
 //! thread renews the lease under which the XDP program forwards, and the lease expires some time after this
-//! process hangs or exits. Until then, the keeper holds the [`Hook`]s so that the program stays attached
+//! process hangs or exits. Until then, the keeper holds the [`XdpAttachment`]s so that the program stays attached
 //! (`holdfast::keeper`).
 //!
 //! ```text
@@ -18,29 +18,29 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
-use active_addresses::Callers;
+use active_addresses::ActiveAddresses;
 use backlog::Backlog;
-pub use bpf_link::Hook;
-pub use configured_addresses::Expected;
-pub use link_resets::Carriers;
+pub use bpf_link::XdpAttachment;
+pub use configured_addresses::ConfiguredAddresses;
+pub use link_resets::LinkSnapshot;
 use link_resets::Resets;
 pub use map_cleanup::dispose_of;
-use neighbours::LastKnown;
-use nic_monitor::Follower;
+use neighbours::NeighbourCache;
+use nic_monitor::NicMonitor;
 use ports::Ports;
 pub(crate) use rings::{RING_PACKETS, Ring};
-pub use status::Standing;
+pub use status::FastPathStatus;
 use trunks::TrunkPorts;
 pub use trunks::UsableTrunk;
 
-use holdfast_dataplane::xdp::{Capacity, Change, Plan};
+use holdfast_dataplane::xdp::{Capacity, MapUpdate, XdpPlanner};
 use holdfast_dataplane::{SessionShared, TableUpdate};
 
 use super::clock;
-use super::packet_capture::Tap;
+use super::packet_capture::PacketCapture;
 use super::process::host;
-use program::Kernel;
-pub use program::{Counted, FastError, Maps, OUTCOMES, wait_for_packets};
+use program::XdpProgram;
+pub use program::{FastPathError, Maps, OUTCOMES, OutcomeCounters, wait_for_packets};
 
 mod active_addresses;
 mod arp_probe;
@@ -67,7 +67,7 @@ mod trunks;
 
 const LOG_TARGET: &str = "holdfast::io::fast";
 
-/// How long the XDP program keeps forwarding after the last renewal, in addition to [`Succession::linger`].
+/// How long the XDP program keeps forwarding after the last renewal, in addition to [`RestartHandover::linger`].
 /// It allows for late renewals.
 const LEASE: Duration = Duration::from_secs(1);
 
@@ -81,7 +81,7 @@ pub struct FastPathConfig<'a> {
     /// Where the node listens for LACs.
     pub listen: &'a [SocketAddr],
     /// The configured addresses of LACs, routers and subscribers.
-    pub expected: &'a Expected,
+    pub expected: &'a ConfiguredAddresses,
     /// For tests: treat every driver as one that resets the link when a program is attached.
     pub simulates_resets: bool,
     /// Whether the node runs without a cluster.
@@ -93,11 +93,11 @@ pub struct FastPathConfig<'a> {
 /// The size of the fast path for a configuration.
 pub fn capacity(config: &holdfast_config::Config) -> Capacity {
     /// A reload can raise a low `max_sessions` up to its default without a restart.
-    const LEAST: usize = 200_000;
+    const MIN_SESSIONS: usize = 200_000;
     Capacity::new(
         config
             .session_entries()
-            .clamp(LEAST, holdfast_cluster::limits::SESSIONS_MAX) as u32,
+            .clamp(MIN_SESSIONS, holdfast_cluster::limits::SESSIONS_MAX) as u32,
     )
 }
 
@@ -111,25 +111,25 @@ impl FastPathConfig<'_> {
 
 /// Settings and inherited state for keeping the fast path running across a daemon restart.
 #[derive(Debug, Default)]
-pub struct Succession {
+pub struct RestartHandover {
     /// How long the XDP program may keep forwarding without this process.
     pub linger: Duration,
     /// The BPF links that attach the previous process's program to NICs.
-    pub hooks: Vec<Hook>,
+    pub hooks: Vec<XdpAttachment>,
     /// Whether the previous program is still forwarding. If so, it stays in place until
     /// [`FastPath::take_over`].
     pub is_at_work: bool,
-    /// This process's program gets no lease until [`FastPath::note_deposited`]. Otherwise it could outlive the process with a lease that
-    /// the keeper cannot end and counters that it cannot save.
+    /// This process's program gets no lease until [`FastPath::note_deposited`]. Otherwise it could outlive
+    /// the process with a lease that the keeper cannot end and counters that it cannot save.
     pub awaits_deposit: bool,
 }
 
 /// Handle of the fast path. Dropping it detaches the XDP program, unless another process holds the BPF links.
 pub struct FastPath {
-    shared: Arc<Shared>,
+    shared: Arc<FastPathInner>,
 }
 
-struct Shared {
+struct FastPathInner {
     capacity: Capacity,
     /// See [`FastPath::catch_up`].
     has_caught_up: AtomicBool,
@@ -142,7 +142,7 @@ struct Shared {
     may_reset_at_start: bool,
     /// The link states from before the first poll, which can already reset a link by replacing or detaching
     /// an inherited program.
-    carriers_at_start: Mutex<Option<Carriers>>,
+    carriers_at_start: Mutex<Option<LinkSnapshot>>,
     /// See [`FastPath::needs_hooks_held`].
     needs_hooks_held: AtomicBool,
     /// See [`FastPath::request_retry`].
@@ -154,14 +154,14 @@ struct Shared {
     /// Table updates that arrive while the XDP program is being loaded.
     backlog: Backlog<TableUpdate>,
     /// Unset until the XDP program is loaded.
-    state: OnceLock<Mutex<State>>,
+    state: OnceLock<Mutex<MapState>>,
     /// The NIC monitor. Unset until the backlog has been applied to the maps, and `None` if loading failed.
-    follower: OnceLock<Option<Mutex<Follower>>>,
-    standing: Mutex<Standing>,
-    hooks: Mutex<Vec<Hook>>,
-    /// See [`Succession::is_at_work`].
+    follower: OnceLock<Option<Mutex<NicMonitor>>>,
+    standing: Mutex<FastPathStatus>,
+    hooks: Mutex<Vec<XdpAttachment>>,
+    /// See [`RestartHandover::is_at_work`].
     holds_back: AtomicBool,
-    /// See [`Succession::awaits_deposit`].
+    /// See [`RestartHandover::awaits_deposit`].
     awaits_deposit: AtomicBool,
     /// See [`FastPath::suspend`].
     is_suspended: AtomicBool,
@@ -169,14 +169,14 @@ struct Shared {
     bypasses_ipsec: Option<AtomicBool>,
     forward_until_ms: Arc<AtomicU64>,
     linger: Duration,
-    tap: Arc<Tap>,
+    tap: Arc<PacketCapture>,
 }
 
-struct State {
-    kernel: Kernel,
-    plan: Plan,
+struct MapState {
+    kernel: XdpProgram,
+    plan: XdpPlanner,
     /// Slot pairs written since the last round of [`maintenance`].
-    written: Vec<(u32, maintenance::Watch)>,
+    written: Vec<(u32, maintenance::ActivityTracker)>,
     /// Slot pairs that no map key points to any more.
     retired: Vec<(u32, Arc<SessionShared>)>,
     /// Rule lists that no filter set uses any more.
@@ -205,21 +205,21 @@ impl FastPath {
     pub fn start(
         config: FastPathConfig<'_>,
         forward_until_ms: Arc<AtomicU64>,
-        tap: Arc<Tap>,
-        succession: Succession,
-    ) -> Result<Self, FastError> {
+        tap: Arc<PacketCapture>,
+        succession: RestartHandover,
+    ) -> Result<Self, FastPathError> {
         check_privileges()?;
         let (wake, woken) = mpsc::sync_channel(1);
         let may_reset_at_start =
             !succession.is_at_work && link_resets::are_due_at_start(config, &succession.hooks);
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(FastPathInner {
             capacity: config.capacity,
             has_caught_up: false.into(),
             wake,
             awaits_lac: false.into(),
             awaits_subscriber: false.into(),
             may_reset_at_start,
-            carriers_at_start: Mutex::new(may_reset_at_start.then(Carriers::note)),
+            carriers_at_start: Mutex::new(may_reset_at_start.then(LinkSnapshot::capture)),
             needs_hooks_held: link_resets::on_detach(config, &succession.hooks).into(),
             is_retry_requested: false.into(),
             pending_note: Mutex::default(),
@@ -251,19 +251,19 @@ impl FastPath {
                     is_standalone: config.is_standalone,
                     capacity: config.capacity,
                 };
-                find_cards(config, &seen, &woken);
+                load_and_monitor_nics(config, &seen, &woken);
             })?;
         } else {
-            shared.begin(config)?;
-            shared.look(Resets::Forbidden);
-            spawn("fast-path-cards", move || follow(&seen, &woken))?;
+            shared.initialize(config)?;
+            shared.poll_nics(Resets::Forbidden);
+            spawn("fast-path-cards", move || monitor_nics(&seen, &woken))?;
         }
         Ok(Self { shared })
     }
 
     /// Sends each packet thread its ring when the program is loaded. Does not block.
     pub(super) fn open_rings(&self, threads: Vec<crossbeam_channel::Sender<Ring>>) {
-        let warn = |why: FastError| {
+        let warn = |why: FastPathError| {
             tracing::warn!(
                 target: LOG_TARGET,
                 "fast path: downloads at their rate limit will use more CPU, because the kernel refused their ring buffers; \
@@ -299,13 +299,13 @@ impl FastPath {
         self.shared.may_reset_at_start
     }
 
-    /// Attaches the program to all NICs that need it, even if that resets their links. Blocks until the program is loaded. Returns the links
-    /// to wait for, or `None` if the node's links were left alone.
-    pub fn attach(&self) -> Option<Carriers> {
+    /// Attaches the program to all NICs that need it, even if that resets their links. Blocks until the
+    /// program is loaded. Returns the links to wait for, or `None` if the node's links were left alone.
+    pub fn attach(&self) -> Option<LinkSnapshot> {
         let noted = lock(&self.shared.carriers_at_start).take();
-        let carriers = noted.unwrap_or_else(Carriers::note);
+        let carriers = noted.unwrap_or_else(LinkSnapshot::capture);
         self.wait_until_loaded();
-        self.shared.look(Resets::Allowed);
+        self.shared.poll_nics(Resets::Allowed);
         let mut follower = lock(self.shared.follower.get()?.as_ref()?);
         Some(follower.take_reset())
             .filter(|names| !names.is_empty())
@@ -323,7 +323,8 @@ impl FastPath {
         self.wake();
     }
 
-    /// Notes that an operator has reloaded the configuration. The task that schedules link resets then calls [`Self::retry`].
+    /// Notes that an operator has reloaded the configuration. The task that schedules link resets then calls
+    /// [`Self::retry`].
     pub fn request_retry(&self) {
         self.shared.is_retry_requested.store(true, Ordering::Relaxed);
     }
@@ -334,15 +335,15 @@ impl FastPath {
     }
 
     /// Polls the NICs with a new configuration, without resetting any link. Blocks.
-    pub fn reconfigure(&self, expected: Expected) {
+    pub fn reconfigure(&self, expected: ConfiguredAddresses) {
         if let Some(follower) = self.shared.follower.wait() {
             lock(follower).reconfigure(expected);
-            self.shared.look(Resets::Forbidden);
+            self.shared.poll_nics(Resets::Forbidden);
         }
     }
 
     /// Like [`Self::reconfigure`], but also retries NICs that have rejected the XDP program.
-    pub fn retry(&self, expected: Expected) {
+    pub fn retry(&self, expected: ConfiguredAddresses) {
         if let Some(follower) = self.shared.follower.wait() {
             lock(follower).forget_refusals();
         }
@@ -354,7 +355,7 @@ impl FastPath {
         self.shared.needs_hooks_held.load(Ordering::Relaxed)
     }
 
-    /// Sets the text that tells the operator what the [pending](Standing::pending) NICs wait for.
+    /// Sets the text that tells the operator what the [pending](FastPathStatus::pending) NICs wait for.
     pub fn explain_pending(&self, note: String) {
         *lock(&self.shared.pending_note) = note;
     }
@@ -368,7 +369,7 @@ impl FastPath {
     /// is still in the old program.
     pub fn take_over(&self) {
         self.shared.holds_back.store(false, Ordering::Relaxed);
-        self.shared.look(Resets::Forbidden);
+        self.shared.poll_nics(Resets::Forbidden);
         wait_for_packets();
     }
 
@@ -386,8 +387,8 @@ impl FastPath {
         self.renew();
     }
 
-    /// Ends the lease at once while the host has IPsec policies that the program would bypass. A poll finds them too, but
-    /// may be busy with a NIC's test.
+    /// Ends the lease at once while the host has IPsec policies that the program would bypass. A poll finds
+    /// them too, but may be busy with a NIC's test.
     pub(super) fn note_ipsec_policies(&self, are_bypassed: bool) {
         let bypasses = self.shared.bypasses_ipsec.as_ref();
         if bypasses.is_some_and(|flag| flag.swap(are_bypassed, Ordering::Relaxed) != are_bypassed) {
@@ -402,7 +403,7 @@ impl FastPath {
     }
 
     /// Returns the BPF links of all NICs. They may still run the previous process's program.
-    pub fn hooks(&self) -> Vec<Hook> {
+    pub fn hooks(&self) -> Vec<XdpAttachment> {
         lock(&self.shared.hooks).clone()
     }
 
@@ -412,12 +413,12 @@ impl FastPath {
     }
 
     /// Returns the maps of the aggregate rate limits, or `None` until the XDP program is loaded.
-    pub fn aggregates(&self) -> Option<holdfast_dataplane::rate::FastAggregates> {
+    pub fn aggregates(&self) -> Option<holdfast_dataplane::rate::XdpAggregates> {
         self.shared.state().map(|state| state.kernel.aggregates)
     }
 
     /// Which NICs the fast path uses, and why it does not use others.
-    pub fn standing(&self) -> Standing {
+    pub fn standing(&self) -> FastPathStatus {
         let standing = lock(&self.shared.standing).clone();
         standing.explained(&lock(&self.shared.pending_note))
     }
@@ -440,7 +441,7 @@ impl FastPath {
     /// Returns when the maps have all sessions and the NICs for them have been tested, whatever the result.
     pub fn catch_up(&self) {
         self.wait_until_loaded();
-        self.shared.look(Resets::Forbidden);
+        self.shared.poll_nics(Resets::Forbidden);
         self.shared.has_caught_up.store(true, Ordering::Relaxed);
     }
 
@@ -455,19 +456,19 @@ impl FastPath {
     }
 
     /// Returns the XDP program's packet counters.
-    pub fn counted(&self) -> Counted {
+    pub fn counted(&self) -> OutcomeCounters {
         let state = self.shared.state();
-        state.map_or_else(Counted::default, |state| state.kernel.counted())
+        state.map_or_else(OutcomeCounters::default, |state| state.kernel.counted())
     }
 }
 
-impl Shared {
-    fn state(&self) -> Option<MutexGuard<'_, State>> {
+impl FastPathInner {
+    fn state(&self) -> Option<MutexGuard<'_, MapState>> {
         self.state.get().map(lock)
     }
 
     /// Loads the XDP program and applies the queued table updates. No NIC is enabled for forwarding yet.
-    fn begin(self: &Arc<Self>, config: FastPathConfig<'_>) -> Result<(), FastError> {
+    fn initialize(self: &Arc<Self>, config: FastPathConfig<'_>) -> Result<(), FastPathError> {
         let loaded = self.load(config);
         self.backlog.release(|update| self.update(update));
         let seen = Arc::downgrade(self);
@@ -482,15 +483,15 @@ impl Shared {
         })
     }
 
-    fn load(&self, config: FastPathConfig<'_>) -> Result<Follower, FastError> {
-        let mut kernel = Kernel::load(config)?;
-        let last_known = LastKnown::take(&mut kernel)?;
+    fn load(&self, config: FastPathConfig<'_>) -> Result<NicMonitor, FastPathError> {
+        let mut kernel = XdpProgram::load(config)?;
+        let last_known = NeighbourCache::take(&mut kernel)?;
         let trunks = TrunkPorts::take(&mut kernel, config.trunks())?;
         let ports = Ports::take(&mut kernel, lock(&self.hooks).clone())?;
-        let follower = Follower::new(config, ports, trunks, last_known)?;
-        let state = State {
+        let follower = NicMonitor::new(config, ports, trunks, last_known)?;
+        let state = MapState {
             kernel,
-            plan: Plan::new(config.listen, config.capacity).with_trunks(config.trunks()),
+            plan: XdpPlanner::new(config.listen, config.capacity).with_trunks(config.trunks()),
             written: Vec::new(),
             retired: Vec::new(),
             retired_lists: Vec::new(),
@@ -509,7 +510,7 @@ impl Shared {
         };
         if let Some(mut state) = self.state() {
             let changes = state.plan.apply(update);
-            state.carry_out(changes);
+            state.apply_map_updates(changes);
             if awaited.is_some_and(|awaited| awaited.swap(false, Ordering::Relaxed)) {
                 self.wake();
             }
@@ -538,13 +539,13 @@ impl Shared {
     }
 
     /// Polls the NICs. Returns the time until the next poll, or `None` if the program could not be loaded.
-    fn look(&self, resets: Resets) -> Option<Duration> {
+    fn poll_nics(&self, resets: Resets) -> Option<Duration> {
         let mut follower = lock(self.follower.get()?.as_ref()?);
         if !self.holds_back.load(Ordering::Relaxed) {
             // Renew first, so that the program is never attached without a lease.
             self.renew();
             follower.note_trunks(lock(&self.usable_trunks).clone());
-            if let Some(standing) = follower.look(&self.callers()?, resets) {
+            if let Some(standing) = follower.look(&self.active_addresses()?, resets) {
                 self.needs_hooks_held
                     .store(follower.resets_on_detach(), Ordering::Relaxed);
                 *lock(&self.hooks) = follower.hooks();
@@ -556,9 +557,9 @@ impl Shared {
 
     /// Collects the active LAC and subscriber addresses. The `awaits_` flags are set under the lock that
     /// [`Self::update`] holds, so the first tunnel or subscriber is never missed.
-    fn callers(&self) -> Option<Callers> {
+    fn active_addresses(&self) -> Option<ActiveAddresses> {
         let state = self.state()?;
-        let callers = Callers::of(state.plan.table());
+        let callers = ActiveAddresses::of(state.plan.table());
         self.awaits_lac.store(callers.lacs.is_empty(), Ordering::Relaxed);
         self.awaits_subscriber
             .store(callers.subscribers.is_empty(), Ordering::Relaxed);
@@ -566,7 +567,7 @@ impl Shared {
     }
 
     /// Stores the status, and logs it if it has changed.
-    fn publish(&self, now: Standing) {
+    fn publish(&self, now: FastPathStatus) {
         let before = std::mem::replace(&mut *lock(&self.standing), now.clone());
         if before != now {
             tracing::info!(target: LOG_TARGET, "fast path: {now}");
@@ -578,44 +579,47 @@ fn lock<T>(state: &Mutex<T>) -> MutexGuard<'_, T> {
     state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn check_privileges() -> Result<(), FastError> {
-    let lacks = host::lacks_for_fast_path();
+fn check_privileges() -> Result<(), FastPathError> {
+    let lacks = host::missing_fast_path_capabilities();
     match lacks[..] {
         [] => Ok(()),
-        [one] => Err(FastError::Privileges(format!("{one} is"))),
-        _ => Err(FastError::Privileges(format!("{} are", lacks.join(" and ")))),
+        [one] => Err(FastPathError::Privileges(format!("{one} is"))),
+        _ => Err(FastPathError::Privileges(format!("{} are", lacks.join(" and ")))),
     }
 }
 
-fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), FastError> {
+fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), FastPathError> {
     let thread = std::thread::Builder::new().name(name.to_owned());
     let started = thread.spawn(work);
     started
         .map(drop)
-        .map_err(|error| FastError::Load(error.to_string()))
+        .map_err(|error| FastPathError::Load(error.to_string()))
 }
 
 /// Loads the XDP program and then monitors the NICs. This is the thread for automatic NIC selection.
-fn find_cards(config: FastPathConfig<'_>, seen: &Weak<Shared>, woken: &mpsc::Receiver<()>) {
+fn load_and_monitor_nics(config: FastPathConfig<'_>, seen: &Weak<FastPathInner>, woken: &mpsc::Receiver<()>) {
     if let Some(shared) = seen.upgrade()
-        && let Err(why) = shared.begin(config)
+        && let Err(why) = shared.initialize(config)
     {
-        shared.publish(Standing::off(why.to_string()));
+        shared.publish(FastPathStatus::off(why.to_string()));
     }
-    follow(seen, woken);
+    monitor_nics(seen, woken);
 }
 
 /// Polls the NICs until the fast path is dropped.
-fn follow(seen: &Weak<Shared>, woken: &mpsc::Receiver<()>) {
-    while let Some(pause) = seen.upgrade().and_then(|shared| shared.look(Resets::Forbidden)) {
+fn monitor_nics(seen: &Weak<FastPathInner>, woken: &mpsc::Receiver<()>) {
+    while let Some(pause) = seen
+        .upgrade()
+        .and_then(|shared| shared.poll_nics(Resets::Forbidden))
+    {
         if woken.recv_timeout(pause) == Err(RecvTimeoutError::Disconnected) {
             return;
         }
     }
 }
 
-impl State {
-    fn carry_out(&mut self, changes: Vec<Change>) {
+impl MapState {
+    fn apply_map_updates(&mut self, changes: Vec<MapUpdate>) {
         for change in changes {
             if self.is_broken {
                 return;
@@ -628,14 +632,16 @@ impl State {
             }
             match change {
                 // The slots' counters are zero, and no map key points to them yet.
-                Change::Write(ways, shared) => {
+                MapUpdate::Write(ways, shared) => {
                     let slots = self.kernel.slots(ways.pair());
                     shared.begin_fast(ways.pair(), slots);
-                    self.written
-                        .push((ways.pair(), maintenance::Watch::new(ways.tunnel, shared, slots)));
+                    self.written.push((
+                        ways.pair(),
+                        maintenance::ActivityTracker::new(ways.tunnel, shared, slots),
+                    ));
                 }
-                Change::Retire(pair, shared) => self.retired.push((pair, shared)),
-                Change::RetireList(list) => self.retired_lists.push(list),
+                MapUpdate::Retire(pair, shared) => self.retired.push((pair, shared)),
+                MapUpdate::RetireList(list) => self.retired_lists.push(list),
                 _ => {}
             }
         }

@@ -78,7 +78,7 @@ fn value<const BYTES: usize>(row: &SessionRow, number: u32) -> Option<[u8; BYTES
 
 /// Returns the valid lengths in octets of an attribute's value (RFC 5515 §5), or `None` if the attribute is
 /// not stored.
-fn octets(attribute: u16) -> Option<RangeInclusive<usize>> {
+fn valid_lengths(attribute: u16) -> Option<RangeInclusive<usize>> {
     Some(match attribute {
         // Agent Circuit Id, Agent Remote Id.
         1 | 2 => 1..=63,
@@ -95,14 +95,14 @@ fn octets(attribute: u16) -> Option<RangeInclusive<usize>> {
 }
 
 /// Extracts the access line attributes from an ICRQ, skipping duplicates and values of invalid length.
-pub fn of_icrq(icrq: &Icrq) -> Vec<LineAttribute> {
+pub fn from_icrq(icrq: &Icrq) -> Vec<LineAttribute> {
     let mut line: Vec<LineAttribute> = Vec::new();
     let of_lines = icrq
         .vendor_avps
         .iter()
         .filter(|avp| avp.vendor == VENDOR_ADSL_FORUM);
     for avp in of_lines {
-        let fits = octets(avp.attribute).is_some_and(|octets| octets.contains(&avp.value.len()));
+        let fits = valid_lengths(avp.attribute).is_some_and(|octets| octets.contains(&avp.value.len()));
         let number = u32::from(avp.attribute);
         if fits && !line.iter().any(|known| known.number == number) {
             line.push(LineAttribute {
@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_known_of_a_line_is_kept_and_nothing_else() {
+    fn only_known_well_formed_line_attributes_are_stored() {
         let avp = |vendor, attribute, value: &[u8]| VendorAvp {
             vendor,
             attribute,
@@ -148,7 +148,7 @@ mod tests {
             sub_address: None,
             vendor_avps,
         };
-        let kept: Vec<(u32, usize)> = of_icrq(&icrq)
+        let kept: Vec<(u32, usize)> = from_icrq(&icrq)
             .iter()
             .map(|attribute| (attribute.number, attribute.value.len()))
             .collect();

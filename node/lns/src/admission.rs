@@ -14,13 +14,13 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use sccrq_queue::{Waiter, Waiting};
+use sccrq_queue::{PendingSccrq, SccrqQueue};
 
 /// Number of tracked source addresses at which idle sources are evicted.
 pub const MAX_TRACKED_SOURCES: usize = 4096;
 
 /// Maximum replies per second to requests from addresses that no LAC profile allows.
-const STRANGERS_PER_SECOND: u32 = 100;
+const UNKNOWN_SOURCE_REPLIES_PER_SECOND: u32 = 100;
 
 /// The configured limits for new tunnels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,19 +37,19 @@ pub struct AdmissionLimits {
 
 /// Whether an SCCRQ is admitted, queued or dropped. This is decided before it is parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Judgement {
+pub enum AdmissionDecision {
     /// The SCCRQ is processed now.
     Admitted,
     /// A limit is reached, so the SCCRQ is queued. [`Admission::take_waiting`] returns it when there is
     /// capacity.
-    Waits(OverCap),
+    Waits(ExceededLimit),
     /// A limit is reached and the queue is full.
-    Dropped(OverCap),
+    Dropped(ExceededLimit),
 }
 
 /// Which limit an SCCRQ exceeds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OverCap {
+pub enum ExceededLimit {
     /// The source sends more than `per_source_rate`.
     SourceRate,
     /// All sources together send more than `total_rate`.
@@ -68,14 +68,14 @@ pub enum OverCap {
 pub struct Admission {
     limits: AdmissionLimits,
     total: Bucket,
-    sources: HashMap<IpAddr, Source>,
+    sources: HashMap<IpAddr, SourceState>,
     half_open: u32,
-    waiting: Waiting,
+    waiting: SccrqQueue,
     strangers: Bucket,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Source {
+struct SourceState {
     bucket: Bucket,
     half_open: u32,
 }
@@ -119,8 +119,8 @@ impl Admission {
             total: Bucket::full(now, limits.total_rate),
             sources: HashMap::new(),
             half_open: 0,
-            waiting: Waiting::default(),
-            strangers: Bucket::full(now, STRANGERS_PER_SECOND),
+            waiting: SccrqQueue::default(),
+            strangers: Bucket::full(now, UNKNOWN_SOURCE_REPLIES_PER_SECOND),
         }
     }
 
@@ -132,39 +132,39 @@ impl Admission {
     /// Admits, queues or drops an SCCRQ based only on its source, before it is parsed. An admitted SCCRQ is
     /// counted as half-open until [`Self::half_open_ended`] is called for it. The resulting row is counted
     /// separately.
-    pub fn judge(&mut self, now: Duration, request: &Waiter, table_busy: bool) -> Judgement {
+    pub fn judge(&mut self, now: Duration, request: &PendingSccrq, table_busy: bool) -> AdmissionDecision {
         let source = request.from.ip();
         // Keep FIFO order. In particular, a retransmission must not overtake its queued original.
         let is_behind_others = self.waiting.has(source);
         let over = if is_behind_others && self.half_open >= self.limits.half_open_total {
-            OverCap::TotalHalfOpen
+            ExceededLimit::TotalHalfOpen
         } else if table_busy {
-            OverCap::TableBusy
+            ExceededLimit::TableBusy
         } else if is_behind_others {
-            OverCap::SourceHalfOpen
+            ExceededLimit::SourceHalfOpen
         } else {
             match self.admit(now, source) {
-                Ok(()) => return Judgement::Admitted,
+                Ok(()) => return AdmissionDecision::Admitted,
                 Err(over) => over,
             }
         };
         if self.waiting.put(now, request) {
-            Judgement::Waits(over)
+            AdmissionDecision::Waits(over)
         } else {
-            Judgement::Dropped(over)
+            AdmissionDecision::Dropped(over)
         }
     }
 
     /// Admits and returns up to `most` queued SCCRQs for which there is now capacity.
-    pub fn take_waiting(&mut self, now: Duration, most: usize) -> Vec<Waiter> {
+    pub fn take_waiting(&mut self, now: Duration, most: usize) -> Vec<PendingSccrq> {
         if self.waiting.is_empty() {
             return Vec::new();
         }
         let mut waiting = std::mem::take(&mut self.waiting);
         let taken = waiting.take(now, most, |source| match self.admit(now, source) {
             Ok(()) => Some(true),
-            Err(OverCap::SourceRate | OverCap::SourceHalfOpen) => Some(false),
-            Err(OverCap::TotalRate | OverCap::TotalHalfOpen | OverCap::TableBusy) => None,
+            Err(ExceededLimit::SourceRate | ExceededLimit::SourceHalfOpen) => Some(false),
+            Err(ExceededLimit::TotalRate | ExceededLimit::TotalHalfOpen | ExceededLimit::TableBusy) => None,
         });
         self.waiting = waiting;
         taken
@@ -173,7 +173,7 @@ impl Admission {
     /// Returns whether a refusal may be sent to an address that no LAC profile allows. These replies are
     /// rate-limited, because the address may be forged.
     pub fn may_be_answered(&mut self, now: Duration) -> bool {
-        self.strangers.refill(now, STRANGERS_PER_SECOND);
+        self.strangers.refill(now, UNKNOWN_SOURCE_REPLIES_PER_SECOND);
         self.strangers.take()
     }
 
@@ -194,26 +194,26 @@ impl Admission {
 
     /// Checks the limits and counts a new half-open tunnel. The per-source limits are checked first, so that
     /// one flooding source cannot exhaust the total limits.
-    fn admit(&mut self, now: Duration, source: IpAddr) -> Result<(), OverCap> {
+    fn admit(&mut self, now: Duration, source: IpAddr) -> Result<(), ExceededLimit> {
         self.forget_idle_sources(now);
         let limits = self.limits;
-        let entry = self.sources.entry(source).or_insert_with(|| Source {
+        let entry = self.sources.entry(source).or_insert_with(|| SourceState {
             bucket: Bucket::full(now, limits.per_source_rate),
             half_open: 0,
         });
         entry.bucket.refill(now, limits.per_source_rate);
         if entry.half_open >= limits.half_open_per_source {
-            return Err(OverCap::SourceHalfOpen);
+            return Err(ExceededLimit::SourceHalfOpen);
         }
         if !entry.bucket.take() {
-            return Err(OverCap::SourceRate);
+            return Err(ExceededLimit::SourceRate);
         }
         if self.half_open >= limits.half_open_total {
-            return Err(OverCap::TotalHalfOpen);
+            return Err(ExceededLimit::TotalHalfOpen);
         }
         self.total.refill(now, limits.total_rate);
         if !self.total.take() {
-            return Err(OverCap::TotalRate);
+            return Err(ExceededLimit::TotalRate);
         }
         self.half_open_began(now, source);
         Ok(())
@@ -225,7 +225,7 @@ impl Admission {
         self.half_open += 1;
         self.sources
             .entry(source)
-            .or_insert_with(|| Source {
+            .or_insert_with(|| SourceState {
                 bucket: Bucket::full(now, rate),
                 half_open: 0,
             })
@@ -277,7 +277,11 @@ mod tests {
     }
 
     /// Admits an SCCRQ and immediately releases its half-open slot.
-    fn pass(admission: &mut Admission, now: Duration, source: IpAddr) -> Result<(), OverCap> {
+    fn admit_and_release(
+        admission: &mut Admission,
+        now: Duration,
+        source: IpAddr,
+    ) -> Result<(), ExceededLimit> {
         admission.admit(now, source)?;
         admission.half_open_ended(source);
         Ok(())
@@ -291,47 +295,59 @@ mod tests {
     fn s_9_a_source_over_its_rate_is_dropped_and_others_are_not() {
         let mut admission = Admission::new(at(0), LIMITS);
         for _ in 0..10 {
-            assert_eq!(pass(&mut admission, at(0), source(1)), Ok(()));
+            assert_eq!(admit_and_release(&mut admission, at(0), source(1)), Ok(()));
         }
-        assert_eq!(pass(&mut admission, at(0), source(1)), Err(OverCap::SourceRate));
-        assert_eq!(pass(&mut admission, at(0), source(2)), Ok(()));
         assert_eq!(
-            pass(&mut admission, at(100), source(1)),
+            admit_and_release(&mut admission, at(0), source(1)),
+            Err(ExceededLimit::SourceRate)
+        );
+        assert_eq!(admit_and_release(&mut admission, at(0), source(2)), Ok(()));
+        assert_eq!(
+            admit_and_release(&mut admission, at(100), source(1)),
             Ok(()),
             "a tenth of a second buys one more"
         );
-        assert_eq!(pass(&mut admission, at(100), source(1)), Err(OverCap::SourceRate));
+        assert_eq!(
+            admit_and_release(&mut admission, at(100), source(1)),
+            Err(ExceededLimit::SourceRate)
+        );
     }
 
     #[test]
-    fn s_9_a_flood_from_a_hundred_thousand_sources_is_held_to_the_total_rate() {
+    fn s_9_flood_from_100_000_sources_is_limited_to_the_total_rate() {
         let mut admission = Admission::new(at(0), LIMITS);
         let admitted = (0..100_000u32)
-            .filter(|n| pass(&mut admission, at(0), Ipv4Addr::from(0x0a00_0000 + n).into()).is_ok())
+            .filter(|n| {
+                admit_and_release(&mut admission, at(0), Ipv4Addr::from(0x0a00_0000 + n).into()).is_ok()
+            })
             .count();
         assert_eq!(admitted, 100);
         assert!(admission.sources.len() <= MAX_TRACKED_SOURCES);
     }
 
     #[test]
-    fn s_9_who_comes_over_a_cap_waits_for_a_place_and_nobody_passes_him() {
-        let request = |last: u8, message: u8| Waiter {
+    fn s_9_sccrqs_over_a_limit_are_queued_in_fifo_order() {
+        let request = |last: u8, message: u8| PendingSccrq {
             from: (source(last), 1701).into(),
             to: ([192, 0, 2, 99], 1701).into(),
             datagram: vec![message],
             relayed: false,
         };
-        let judge = |admission: &mut Admission, now, request: &Waiter| admission.judge(now, request, false);
+        let judge =
+            |admission: &mut Admission, now, request: &PendingSccrq| admission.judge(now, request, false);
         let mut admission = Admission::new(at(0), LIMITS);
         for message in 0..3 {
             assert_eq!(
                 judge(&mut admission, at(0), &request(1, message)),
-                Judgement::Admitted
+                AdmissionDecision::Admitted
             );
         }
-        let waits = Judgement::Waits(OverCap::SourceHalfOpen);
+        let waits = AdmissionDecision::Waits(ExceededLimit::SourceHalfOpen);
         assert_eq!(judge(&mut admission, at(0), &request(1, 3)), waits);
-        assert_eq!(judge(&mut admission, at(0), &request(2, 0)), Judgement::Admitted);
+        assert_eq!(
+            judge(&mut admission, at(0), &request(2, 0)),
+            AdmissionDecision::Admitted
+        );
         assert!(admission.take_waiting(at(1), 9).is_empty());
         admission.half_open_ended(source(1));
         assert_eq!(
@@ -340,41 +356,44 @@ mod tests {
             "a repetition waits too"
         );
         assert_eq!(admission.take_waiting(at(1), 9), [request(1, 3)]);
-        let busy = Judgement::Waits(OverCap::TableBusy);
+        let busy = AdmissionDecision::Waits(ExceededLimit::TableBusy);
         assert_eq!(admission.judge(at(1), &request(2, 1), true), busy);
         assert_eq!(admission.take_waiting(at(1), 9), [request(2, 1)]);
         assert_eq!(admission.half_open(), 5);
-        let full = Judgement::Waits(OverCap::TotalHalfOpen);
+        let full = AdmissionDecision::Waits(ExceededLimit::TotalHalfOpen);
         for message in 0..2 {
             assert_eq!(judge(&mut admission, at(1), &request(3, message)), full);
         }
     }
 
     #[test]
-    fn places_are_wanted_of_the_source_that_waits_and_of_all_when_there_are_none() {
+    fn half_open_slot_is_needed_only_when_its_limit_blocks_a_queued_sccrq() {
         let mut admission = Admission::new(at(0), LIMITS);
         assert!(!admission.needs_place_of(source(1)));
-        let request = Waiter {
+        let request = PendingSccrq {
             from: (source(1), 1701).into(),
             to: ([192, 0, 2, 99], 1701).into(),
             datagram: vec![1],
             relayed: false,
         };
         admission.half_open_began(at(0), source(1));
-        let busy = Judgement::Waits(OverCap::TableBusy);
+        let busy = AdmissionDecision::Waits(ExceededLimit::TableBusy);
         assert_eq!(admission.judge(at(0), &request, true), busy);
         assert!(!admission.needs_place_of(source(1)), "it waits for the table");
         for _ in 0..2 {
             admission.half_open_began(at(0), source(1));
         }
-        assert_ne!(admission.judge(at(0), &request, false), Judgement::Admitted);
+        assert_ne!(
+            admission.judge(at(0), &request, false),
+            AdmissionDecision::Admitted
+        );
         assert!(admission.needs_place_of(source(1)) && !admission.needs_place_of(source(2)));
         for _ in 0..2 {
             admission.half_open_began(at(0), source(2));
         }
         assert!(admission.needs_place_of(source(2)));
         let answered = (0..1_000).filter(|_| admission.may_be_answered(at(0))).count();
-        assert_eq!(answered, STRANGERS_PER_SECOND as usize);
+        assert_eq!(answered, UNKNOWN_SOURCE_REPLIES_PER_SECOND as usize);
     }
 
     #[test]
@@ -384,19 +403,19 @@ mod tests {
             admission.half_open_began(at(0), source(1));
         }
         assert_eq!(
-            pass(&mut admission, at(0), source(1)),
-            Err(OverCap::SourceHalfOpen)
+            admit_and_release(&mut admission, at(0), source(1)),
+            Err(ExceededLimit::SourceHalfOpen)
         );
-        assert_eq!(pass(&mut admission, at(0), source(2)), Ok(()));
+        assert_eq!(admit_and_release(&mut admission, at(0), source(2)), Ok(()));
         for _ in 0..2 {
             admission.half_open_began(at(0), source(2));
         }
         assert_eq!(
-            pass(&mut admission, at(0), source(3)),
-            Err(OverCap::TotalHalfOpen)
+            admit_and_release(&mut admission, at(0), source(3)),
+            Err(ExceededLimit::TotalHalfOpen)
         );
         admission.half_open_ended(source(1));
-        assert_eq!(pass(&mut admission, at(0), source(3)), Ok(()));
+        assert_eq!(admit_and_release(&mut admission, at(0), source(3)), Ok(()));
         assert_eq!(admission.half_open(), 4);
     }
 }

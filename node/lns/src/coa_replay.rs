@@ -10,19 +10,19 @@ use holdfast_cluster::records::{FollowedOrder, Orders, SessionRow};
 use serde::{Deserialize, Serialize};
 
 /// Number of CoA requests stored per session.
-pub const ORDERS_REMEMBERED: usize = 8;
+pub const REPLAY_HISTORY_MAX: usize = 8;
 
 /// Uniquely identifies a CoA request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Mark {
+pub struct CoaRequestId {
     /// The Event-Timestamp, in seconds since 1970.
     pub made_at: u32,
     /// The first eight octets of the Request Authenticator, which cannot be chosen without the secret.
     pub signature: u64,
 }
 
-impl Mark {
+impl CoaRequestId {
     /// Builds the identifier from a request's Event-Timestamp and Request Authenticator.
     pub fn new(made_at: u32, authenticator: [u8; 16]) -> Self {
         let first = authenticator.first_chunk().copied().expect("it has 16 octets");
@@ -35,7 +35,7 @@ impl Mark {
 
 /// Whether a session has already applied a CoA request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum ReplayCheck {
     /// The request has not been applied yet.
     New,
     /// The request has already been applied.
@@ -46,30 +46,30 @@ pub enum Standing {
 }
 
 /// Checks a request against the history in the session's row.
-pub fn standing(row: &SessionRow, mark: Mark) -> Standing {
+pub fn check_replay(row: &SessionRow, mark: CoaRequestId) -> ReplayCheck {
     let Some(orders) = &row.orders else {
-        return Standing::New;
+        return ReplayCheck::New;
     };
     let is_it = |order: &FollowedOrder| order.signature == mark.signature && order.made_at == mark.made_at;
     let is_newer = |order: &FollowedOrder| order.made_at > mark.made_at;
     // The history is full of newer requests, so this one could not be stored.
-    let has_no_room = orders.followed.len() >= ORDERS_REMEMBERED && orders.followed.iter().all(is_newer);
+    let has_no_room = orders.followed.len() >= REPLAY_HISTORY_MAX && orders.followed.iter().all(is_newer);
     match orders.followed.iter().any(is_it) {
-        true => Standing::Followed,
-        false if mark.made_at <= orders.forgotten || has_no_room => Standing::Forgotten,
-        false => Standing::New,
+        true => ReplayCheck::Followed,
+        false if mark.made_at <= orders.forgotten || has_no_room => ReplayCheck::Forgotten,
+        false => ReplayCheck::New,
     }
 }
 
 /// Records an applied request in the row. If the history is full, evicts the request with the oldest
 /// timestamp.
-pub fn note(row: &mut SessionRow, mark: Mark) {
+pub fn record_applied(row: &mut SessionRow, mark: CoaRequestId) {
     let orders = row.orders.get_or_insert_with(Orders::default);
     orders.followed.push(FollowedOrder {
         made_at: mark.made_at,
         signature: mark.signature,
     });
-    while orders.followed.len() > ORDERS_REMEMBERED {
+    while orders.followed.len() > REPLAY_HISTORY_MAX {
         let first = (0..orders.followed.len()).min_by_key(|at| orders.followed[*at].made_at);
         let forgotten = orders.followed.remove(first.unwrap_or_default());
         orders.forgotten = orders.forgotten.max(forgotten.made_at);
@@ -80,57 +80,64 @@ pub fn note(row: &mut SessionRow, mark: Mark) {
 mod tests {
     use super::*;
 
-    fn mark(made_at: u32, signature: u64) -> Mark {
-        Mark { made_at, signature }
+    fn request_id(made_at: u32, signature: u64) -> CoaRequestId {
+        CoaRequestId { made_at, signature }
     }
 
     #[test]
-    fn a_mark_is_the_time_and_the_signature() {
+    fn request_id_is_the_timestamp_and_the_authenticator_prefix() {
         let authenticator = std::array::from_fn(|at| at as u8);
-        assert_eq!(Mark::new(7, authenticator), mark(7, 0x0001_0203_0405_0607));
+        assert_eq!(
+            CoaRequestId::new(7, authenticator),
+            request_id(7, 0x0001_0203_0405_0607)
+        );
     }
 
     #[test]
-    fn an_order_is_followed_once() {
+    fn applied_request_is_detected_as_a_replay() {
         let mut row = SessionRow::default();
-        assert_eq!(standing(&row, mark(100, 1)), Standing::New);
-        note(&mut row, mark(100, 1));
-        assert_eq!(standing(&row, mark(100, 1)), Standing::Followed);
+        assert_eq!(check_replay(&row, request_id(100, 1)), ReplayCheck::New);
+        record_applied(&mut row, request_id(100, 1));
+        assert_eq!(check_replay(&row, request_id(100, 1)), ReplayCheck::Followed);
         // A different request from the same second, and an older request that arrives late.
-        assert_eq!(standing(&row, mark(100, 2)), Standing::New);
-        assert_eq!(standing(&row, mark(90, 3)), Standing::New);
-        assert_eq!(standing(&row, mark(101, 1)), Standing::New);
+        assert_eq!(check_replay(&row, request_id(100, 2)), ReplayCheck::New);
+        assert_eq!(check_replay(&row, request_id(90, 3)), ReplayCheck::New);
+        assert_eq!(check_replay(&row, request_id(101, 1)), ReplayCheck::New);
     }
 
     #[test]
-    fn what_may_have_been_forgotten_is_not_followed_again() {
+    fn request_that_may_have_been_evicted_is_not_applied() {
         let mut row = SessionRow::default();
-        for number in 0..ORDERS_REMEMBERED as u64 + 2 {
-            note(&mut row, mark(100 + number as u32, number));
+        for number in 0..REPLAY_HISTORY_MAX as u64 + 2 {
+            record_applied(&mut row, request_id(100 + number as u32, number));
         }
         assert_eq!(row.orders.as_ref().map(|orders| orders.followed.len()), Some(8));
         // Timestamps 100 and 101 have been evicted.
-        assert_eq!(standing(&row, mark(100, 0)), Standing::Forgotten);
-        assert_eq!(standing(&row, mark(101, 1)), Standing::Forgotten);
-        assert_eq!(standing(&row, mark(101, 77)), Standing::Forgotten, "who knows");
-        assert_eq!(standing(&row, mark(102, 2)), Standing::Followed);
-        assert_eq!(standing(&row, mark(102, 77)), Standing::New);
-        assert_eq!(standing(&row, mark(110, 77)), Standing::New);
+        assert_eq!(check_replay(&row, request_id(100, 0)), ReplayCheck::Forgotten);
+        assert_eq!(check_replay(&row, request_id(101, 1)), ReplayCheck::Forgotten);
+        assert_eq!(
+            check_replay(&row, request_id(101, 77)),
+            ReplayCheck::Forgotten,
+            "who knows"
+        );
+        assert_eq!(check_replay(&row, request_id(102, 2)), ReplayCheck::Followed);
+        assert_eq!(check_replay(&row, request_id(102, 77)), ReplayCheck::New);
+        assert_eq!(check_replay(&row, request_id(110, 77)), ReplayCheck::New);
     }
 
     /// A request is applied only if it can then be stored in the history.
     #[test]
-    fn a_late_order_among_many() {
+    fn request_older_than_a_full_history_is_not_applied() {
         let mut row = SessionRow::default();
-        for number in 0..ORDERS_REMEMBERED as u64 {
-            assert_eq!(standing(&row, mark(99, 50)), Standing::New);
-            note(&mut row, mark(100, number));
+        for number in 0..REPLAY_HISTORY_MAX as u64 {
+            assert_eq!(check_replay(&row, request_id(99, 50)), ReplayCheck::New);
+            record_applied(&mut row, request_id(100, number));
         }
-        assert_eq!(standing(&row, mark(99, 50)), Standing::Forgotten);
-        assert_eq!(standing(&row, mark(100, 3)), Standing::Followed);
-        assert_eq!(standing(&row, mark(100, 50)), Standing::New);
-        note(&mut row, mark(100, 50));
-        assert_eq!(standing(&row, mark(100, 50)), Standing::Followed);
-        assert_eq!(standing(&row, mark(100, 51)), Standing::Forgotten);
+        assert_eq!(check_replay(&row, request_id(99, 50)), ReplayCheck::Forgotten);
+        assert_eq!(check_replay(&row, request_id(100, 3)), ReplayCheck::Followed);
+        assert_eq!(check_replay(&row, request_id(100, 50)), ReplayCheck::New);
+        record_applied(&mut row, request_id(100, 50));
+        assert_eq!(check_replay(&row, request_id(100, 50)), ReplayCheck::Followed);
+        assert_eq!(check_replay(&row, request_id(100, 51)), ReplayCheck::Forgotten);
     }
 }

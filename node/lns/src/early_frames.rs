@@ -16,17 +16,17 @@ pub const EARLY_SESSIONS_MAX: usize = 4096;
 
 /// Maximum buffered frames per session. If the LAC has negotiated LCP, the client may start IPCP and IPV6CP
 /// at the same time.
-pub const EARLY_FRAMES_OF_SESSION: usize = 4;
+pub const EARLY_FRAMES_PER_SESSION: usize = 4;
 
 /// Maximum age of a buffered frame in milliseconds. By then the client has retransmitted it (RFC 1661 §4.6).
-pub const EARLY_FRAME_MS: u64 = 3_000;
+pub const EARLY_FRAME_MAX_AGE_MS: u64 = 3_000;
 
 /// Minimum interval between scans of a full buffer for expired frames, so that not every rejected frame
 /// causes a scan.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
-struct Early {
+struct BufferedFrame {
     since: Duration,
     /// The PPP protocol number.
     protocol: u16,
@@ -36,7 +36,7 @@ struct Early {
 /// The buffered PPP frames of sessions that have not started yet.
 #[derive(Debug, Default)]
 pub struct EarlyFrames {
-    frames: HashMap<SessionIds, Vec<Early>>,
+    frames: HashMap<SessionIds, Vec<BufferedFrame>>,
     next_sweep: Duration,
 }
 
@@ -59,9 +59,9 @@ impl EarlyFrames {
         }
         let frames = self.frames.entry(session).or_default();
         frames.retain(|early| early.protocol != protocol && early.is_fresh(now));
-        let has_room = frames.len() < EARLY_FRAMES_OF_SESSION;
+        let has_room = frames.len() < EARLY_FRAMES_PER_SESSION;
         if has_room {
-            frames.push(Early {
+            frames.push(BufferedFrame {
                 since: now,
                 protocol,
                 frame,
@@ -74,7 +74,7 @@ impl EarlyFrames {
     /// is removed.
     pub fn take(&mut self, now: Duration, session: SessionIds) -> Vec<Vec<u8>> {
         let frames = self.frames.remove(&session).unwrap_or_default();
-        fresh(now, frames).collect()
+        unexpired_frames(now, frames).collect()
     }
 
     /// Removes the frames of a group that has moved to another node, and returns the unexpired ones for that
@@ -82,18 +82,18 @@ impl EarlyFrames {
     pub fn take_group(&mut self, now: Duration, group: Group) -> Vec<(SessionIds, Vec<u8>)> {
         let of_group = self.frames.extract_if(|(tunnel, _), _| tunnel.group() == group);
         of_group
-            .flat_map(|(session, frames)| fresh(now, frames).map(move |frame| (session, frame)))
+            .flat_map(|(session, frames)| unexpired_frames(now, frames).map(move |frame| (session, frame)))
             .collect()
     }
 }
 
-impl Early {
+impl BufferedFrame {
     fn is_fresh(&self, now: Duration) -> bool {
-        now.saturating_sub(self.since) <= Duration::from_millis(EARLY_FRAME_MS)
+        now.saturating_sub(self.since) <= Duration::from_millis(EARLY_FRAME_MAX_AGE_MS)
     }
 }
 
-fn fresh(now: Duration, frames: Vec<Early>) -> impl Iterator<Item = Vec<u8>> {
+fn unexpired_frames(now: Duration, frames: Vec<BufferedFrame>) -> impl Iterator<Item = Vec<u8>> {
     let fresh = frames.into_iter().filter(move |early| early.is_fresh(now));
     fresh.map(|early| early.frame)
 }
@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     const T0: Duration = Duration::from_secs(100);
-    const LATER: Duration = Duration::from_millis(100_000 + EARLY_FRAME_MS + 1);
+    const LATER: Duration = Duration::from_millis(100_000 + EARLY_FRAME_MAX_AGE_MS + 1);
 
     fn session(number: usize) -> SessionIds {
         let number = u16::try_from(number + 1).expect("few");
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_frame_of_a_protocol_waits_once() {
+    fn only_the_newest_frame_of_a_protocol_is_buffered() {
         let mut early = EarlyFrames::default();
         assert!(early.keep(T0, session(1), lcp(1)) && early.keep(T0, session(1), lcp(2)));
         assert_eq!(early.take(T0, session(2)), [[0; 0]; 0]);
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_few_protocols_of_a_session_wait_in_their_order() {
+    fn frames_of_up_to_four_protocols_are_buffered_in_order() {
         let mut early = EarlyFrames::default();
         let of = |protocol: u8| vec![0x80, protocol, 1, 1, 0, 4];
         let kept = [0x21, 0x57, 0x23, 0x25, 0x27].map(|protocol| early.keep(T0, session(1), of(protocol)));
@@ -138,14 +138,14 @@ mod tests {
     }
 
     #[test]
-    fn an_old_frame_is_worth_nothing() {
+    fn expired_frame_is_dropped() {
         let mut early = EarlyFrames::default();
         assert!(early.keep(T0, session(1), lcp(1)));
         assert_eq!(early.take(LATER, session(1)), [[0; 0]; 0]);
     }
 
     #[test]
-    fn a_group_takes_its_fresh_frames_along() {
+    fn take_group_returns_the_unexpired_frames_of_that_group() {
         let other = TunnelId::new(0x0201).expect("not zero");
         let of_other = |number| (other, session(number).1);
         let mut early = EarlyFrames::default();
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn there_is_room_for_so_many_and_old_ones_make_room() {
+    fn buffer_is_bounded_and_evicts_expired_frames() {
         let mut early = EarlyFrames::default();
         for number in 0..EARLY_SESSIONS_MAX {
             assert!(early.keep(T0, session(number), lcp(1)));

@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_seed_gives_the_same_numbers_and_another_seed_others() {
+    fn output_is_determined_by_the_seed() {
         let draw = |seed: u64| {
             let mut entropy = Entropy::new(seed);
             let numbers = [entropy.next_u64(), entropy.next_u64()];

@@ -1,7 +1,7 @@
 //! Decides when each tunnel group may move during a planned handover.
 //!
-//! A group moves as soon as it has no work in progress, and after [`FINISH`] at the latest. To let a group
-//! become idle, new calls are held during the first and the last second, each for at most [`HOLD`]. A call
+//! A group moves as soon as it has no work in progress, and after [`FINISH_TIMEOUT`] at the latest. To let a group
+//! become idle, new calls are held during the first and the last second, each for at most [`CALL_HOLD_TIME`]. A call
 //! held in the first second is processed between these two periods. A call held in the last second is
 //! answered by the next owner.
 //!
@@ -13,13 +13,13 @@ use std::time::Duration;
 use holdfast_protocol::Group;
 
 /// The longest time for which a new call is held.
-pub const HOLD: Duration = Duration::from_secs(1);
+pub const CALL_HOLD_TIME: Duration = Duration::from_secs(1);
 
 /// How long work in progress may take to finish.
-pub const FINISH: Duration = Duration::from_secs(3);
+pub const FINISH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long the session table may take to commit the next owner of a group that is ready to move.
-pub const LEAVE: Duration = Duration::from_secs(2);
+pub const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A group's phase in a handover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,7 +61,7 @@ impl Handover {
     ) -> Vec<Group> {
         self.finishing.retain(|group| is_here(*group));
         self.leaving.retain(|group| is_here(*group));
-        let is_time_up = now >= self.began + FINISH;
+        let is_time_up = now >= self.began + FINISH_TIMEOUT;
         let due: Vec<Group> = self
             .finishing
             .iter()
@@ -78,7 +78,7 @@ impl Handover {
     /// Returns the phase of each group that this node still owns.
     pub fn phases(&self, now: Duration) -> impl Iterator<Item = (Group, Phase)> {
         let since = now.saturating_sub(self.began);
-        let holds_calls = since < HOLD || since >= FINISH - HOLD;
+        let holds_calls = since < CALL_HOLD_TIME || since >= FINISH_TIMEOUT - CALL_HOLD_TIME;
         let finishing = Phase::Finishing { holds_calls };
         let leaving = self.leaving.iter().map(|group| (*group, Phase::Leaving));
         self.finishing
@@ -99,7 +99,7 @@ impl Handover {
 
     /// Returns whether the handover has timed out, because no node took the remaining groups.
     pub fn is_in_vain(&self, now: Duration) -> bool {
-        now >= self.began + FINISH + LEAVE
+        now >= self.began + FINISH_TIMEOUT + TRANSFER_TIMEOUT
     }
 }
 
@@ -115,7 +115,7 @@ mod tests {
         numbers.map(Group::new)
     }
 
-    fn here(_: Group) -> bool {
+    fn always_owned(_: Group) -> bool {
         true
     }
 
@@ -125,19 +125,19 @@ mod tests {
     }
 
     #[test]
-    fn who_has_nothing_under_way_goes_at_once_and_the_others_when_it_is_finished() {
+    fn group_moves_as_soon_as_it_is_idle() {
         let mut handover = Handover::new(at(0), groups([1, 2, 3]));
         assert_eq!(
-            handover.handle_look(at(0), here, |group| group != Group::new(2)),
+            handover.handle_look(at(0), always_owned, |group| group != Group::new(2)),
             groups([2])
         );
         assert_eq!(phase(&handover, at(0), Group::new(2)), Some(Phase::Leaving));
         assert_eq!(
-            handover.handle_look(at(10), here, |group| group != Group::new(2)),
+            handover.handle_look(at(10), always_owned, |group| group != Group::new(2)),
             groups([])
         );
         assert_eq!(
-            handover.handle_look(at(400), here, |group| group == Group::new(1)),
+            handover.handle_look(at(400), always_owned, |group| group == Group::new(1)),
             groups([3])
         );
         assert_eq!(handover.leaving().collect::<Vec<_>>(), groups([2, 3]));
@@ -145,16 +145,22 @@ mod tests {
     }
 
     #[test]
-    fn nobody_stays_longer_than_three_seconds() {
+    fn busy_group_moves_after_three_seconds() {
         let mut handover = Handover::new(at(0), groups([1, 2]));
-        assert_eq!(handover.handle_look(at(2_999), here, |_| true), groups([]));
-        assert_eq!(handover.handle_look(at(3_000), here, |_| true), groups([1, 2]));
+        assert_eq!(
+            handover.handle_look(at(2_999), always_owned, |_| true),
+            groups([])
+        );
+        assert_eq!(
+            handover.handle_look(at(3_000), always_owned, |_| true),
+            groups([1, 2])
+        );
         assert!(!handover.is_in_vain(at(4_999)));
         assert!(handover.is_in_vain(at(5_000)));
     }
 
     #[test]
-    fn new_calls_wait_in_the_first_and_in_the_last_second_alone() {
+    fn new_calls_are_held_only_in_the_first_and_last_second() {
         let handover = Handover::new(at(0), groups([9]));
         let holds = |since| {
             phase(&handover, at(since), Group::new(9)) == Some(Phase::Finishing { holds_calls: true })
@@ -165,9 +171,9 @@ mod tests {
     }
 
     #[test]
-    fn who_is_another_s_is_done_with_whoever_gave_it_away() {
+    fn group_owned_by_another_node_is_done_regardless_of_the_cause() {
         let mut handover = Handover::new(at(0), groups([1, 2]));
-        handover.handle_look(at(0), here, |group| group == Group::new(1));
+        handover.handle_look(at(0), always_owned, |group| group == Group::new(1));
         // One group was handed over as planned. The other moved because this node was declared dead.
         handover.handle_look(at(100), |_| false, |_| true);
         assert!(handover.is_done());

@@ -24,37 +24,37 @@ use holdfast_ppp::{Seed, frame};
 use ipnet::Ipv6Net;
 
 use self::dhcp6::Duid;
-use self::packet::Heard;
+use self::packet::ReceivedPacket;
 use self::ra::{Advertisement, Schedule};
 use super::entropy::Entropy;
 use super::rows;
 
 pub use counter::Counter;
-pub use delegation::Delegation;
+pub use delegation::PrefixDelegationClient;
 
 /// The minimum MTU of an IPv6 link, in bytes (RFC 8200 §5).
 pub const MIN_MTU: u16 = 1280;
 
 /// Maximum number of DNS servers sent to a subscriber. Further servers are ignored.
-const NAME_SERVERS_MAX: usize = 8;
+const DNS_SERVERS_MAX: usize = 8;
 
 /// Sends Router Advertisements and answers DHCPv6 for one subscriber.
 #[derive(Debug)]
-pub struct Services {
+pub struct Ipv6Services {
     schedule: Schedule,
     carried: u16,
 }
 
 /// The result of handling a packet or timeout.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Answer {
+pub struct Ipv6Output {
     /// A PPP frame for the subscriber.
     pub frame: Option<Vec<u8>>,
     /// A counter to increment.
     pub count: Option<Counter>,
 }
 
-impl Services {
+impl Ipv6Services {
     /// Starts the services on a link whose IPV6CP has just opened.
     pub fn begin(now: Duration, seed: impl Into<Seed>) -> Self {
         Self {
@@ -78,47 +78,55 @@ impl Services {
 
     /// Handles an IPv6 packet addressed to the LNS. `ppp` is the session's row, and `duid` identifies this
     /// DHCPv6 server.
-    pub fn handle_packet(&mut self, now: Duration, ppp: &PppRow, duid: Duid, octets: &[u8]) -> Answer {
+    pub fn handle_packet(&mut self, now: Duration, ppp: &PppRow, duid: Duid, octets: &[u8]) -> Ipv6Output {
         match packet::parse(octets) {
-            None | Some(Heard::Answer(_)) => Answer::count(Counter::Ipv6Malformed),
-            Some(Heard::RouterSolicitation) => {
+            None | Some(ReceivedPacket::Answer(_)) => Ipv6Output::count(Counter::Ipv6Malformed),
+            Some(ReceivedPacket::RouterSolicitation) => {
                 self.schedule.solicited(now);
-                Answer::count(Counter::RouterSolicitations)
+                Ipv6Output::count(Counter::RouterSolicitations)
             }
-            Some(Heard::Dhcp { from, message }) => {
+            Some(ReceivedPacket::Dhcp { from, message }) => {
                 let server = dhcp6::Server {
                     duid,
-                    delegated: net(ppp.delegated_prefix.as_ref()),
-                    link: net(ppp.link_prefix.as_ref()),
-                    dns: &name_servers(ppp),
+                    delegated: to_ipv6_net(ppp.delegated_prefix.as_ref()),
+                    link: to_ipv6_net(ppp.link_prefix.as_ref()),
+                    dns: &dns_servers(ppp),
                 };
-                match dhcp6::answer(&server, message) {
-                    Ok(reply) => Answer {
-                        frame: Some(frame(&packet::dhcp(local(ppp), from, &reply))),
+                match dhcp6::build_reply(&server, message) {
+                    Ok(reply) => Ipv6Output {
+                        frame: Some(frame(&packet::dhcp_to_client(
+                            link_local_address(ppp),
+                            from,
+                            &reply,
+                        ))),
                         count: Some(Counter::Dhcp6Answered),
                     },
-                    Err(dhcp6::Discard::Malformed) => Answer::count(Counter::Dhcp6Malformed),
-                    Err(dhcp6::Discard::NotForUs) => Answer::count(Counter::Dhcp6Ignored),
+                    Err(dhcp6::Discard::Malformed) => Ipv6Output::count(Counter::Dhcp6Malformed),
+                    Err(dhcp6::Discard::NotForUs) => Ipv6Output::count(Counter::Dhcp6Ignored),
                 }
             }
         }
     }
 
     /// Returns a Router Advertisement if one is due.
-    pub fn handle_timeout(&mut self, now: Duration, ppp: &PppRow) -> Answer {
+    pub fn handle_timeout(&mut self, now: Duration, ppp: &PppRow) -> Ipv6Output {
         if !self.schedule.handle_timeout(now) {
-            return Answer::default();
+            return Ipv6Output::default();
         }
-        let dns = name_servers(ppp);
+        let dns = dns_servers(ppp);
         let advertisement = Advertisement {
-            prefix: net(ppp.link_prefix.as_ref()),
+            prefix: to_ipv6_net(ppp.link_prefix.as_ref()),
             mtu: link_mtu(ppp, self.carried),
             other: !dns.is_empty() || ppp.delegated_prefix.is_some(),
             dns,
         };
         let to = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
-        Answer {
-            frame: Some(frame(&packet::icmp(local(ppp), to, advertisement.encode()))),
+        Ipv6Output {
+            frame: Some(frame(&packet::icmp(
+                link_local_address(ppp),
+                to,
+                advertisement.encode(),
+            ))),
             count: Some(Counter::RouterAdvertisements),
         }
     }
@@ -129,7 +137,7 @@ impl Services {
     }
 }
 
-impl Answer {
+impl Ipv6Output {
     fn count(counter: Counter) -> Self {
         Self {
             frame: None,
@@ -139,7 +147,7 @@ impl Answer {
 }
 
 /// Returns our link-local address, formed from the interface identifier that IPV6CP negotiated.
-fn local(ppp: &PppRow) -> Ipv6Addr {
+fn link_local_address(ppp: &PppRow) -> Ipv6Addr {
     Ipv6Addr::from(0xfe80 << 112 | u128::from(interface_id(ppp)))
 }
 
@@ -157,14 +165,14 @@ fn link_mtu(ppp: &PppRow, carried: u16) -> u32 {
     u32::from(rows::link_mtu(Some(ppp), carried)).min(upstream)
 }
 
-fn name_servers(ppp: &PppRow) -> Vec<Ipv6Addr> {
+fn dns_servers(ppp: &PppRow) -> Vec<Ipv6Addr> {
     let address = |octets: &Vec<u8>| <[u8; 16]>::try_from(octets.as_slice()).ok();
     let all = ppp.dns6.iter().filter_map(address).map(Ipv6Addr::from);
-    all.take(NAME_SERVERS_MAX).collect()
+    all.take(DNS_SERVERS_MAX).collect()
 }
 
 /// Converts a stored prefix to an IPv6 network.
-pub fn net(prefix: Option<&Prefix>) -> Option<Ipv6Net> {
+pub fn to_ipv6_net(prefix: Option<&Prefix>) -> Option<Ipv6Net> {
     let prefix = prefix?;
     let address = <[u8; 16]>::try_from(prefix.address.as_slice()).ok()?;
     Ipv6Net::new(address.into(), u8::try_from(prefix.length).ok()?).ok()

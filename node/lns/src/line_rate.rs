@@ -4,7 +4,7 @@
 //! from both. A new speed and a new policy are therefore independent changes.
 
 use holdfast_cluster::records::{LineRateRow, LineRatesRow, SessionRow};
-use holdfast_dataplane::rate::{Limit, Limits, Line, Medium};
+use holdfast_dataplane::rate::{AccessLine, Limit, Limits, Medium};
 use serde::{Deserialize, Serialize};
 
 use crate::access_line;
@@ -68,7 +68,7 @@ impl LineRate {
 
     /// Returns the allowed rate and the framing of the session's line, if a percentage is set and `speed` is
     /// known.
-    pub fn line(&self, row: &SessionRow, speed: u64) -> Option<Line> {
+    pub fn line(&self, row: &SessionRow, speed: u64) -> Option<AccessLine> {
         if !self.is_set() || speed == 0 {
             return None;
         }
@@ -78,7 +78,7 @@ impl LineRate {
             (LineType::Atm, _) | (LineType::Auto, Some([DATA_LINK_ATM, ..])) => Medium::Atm,
             (LineType::Ptm | LineType::Auto, _) => Medium::Ptm,
         };
-        Some(Line {
+        Some(AccessLine {
             rate: speed.saturating_mul(self.percent.into()) / 100,
             medium,
             overhead: self
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn the_lower_known_speed_counts_until_an_update_replaces_it() {
+    fn lower_known_speed_applies_until_an_update_replaces_it() {
         const SATURATED: u64 = u32::MAX as u64;
         const M: u64 = 1_000_000;
         for (connect, actual, expected) in [

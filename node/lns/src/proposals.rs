@@ -63,11 +63,11 @@ impl<C, A> Proposals<C, A> {
     pub fn set_table_took(&mut self, took: Duration) {
         self.table_took = took;
         if self.in_flight.is_empty() {
-            self.wait = self.patience();
+            self.wait = self.resubmit_timeout();
         }
     }
 
-    fn patience(&self) -> Duration {
+    fn resubmit_timeout(&self) -> Duration {
         (self.table_took * 2).clamp(RESUBMIT_AFTER, RESUBMIT_CAP)
     }
 
@@ -98,7 +98,7 @@ impl<C, A> Proposals<C, A> {
         }
         let accepted = self.in_flight.pop_front()?;
         self.table_took = now.saturating_sub(accepted.proposed_at);
-        self.wait = self.patience();
+        self.wait = self.resubmit_timeout();
         self.resubmit_at = (!self.in_flight.is_empty()).then(|| now + self.wait);
         Some(accepted)
     }
@@ -106,7 +106,7 @@ impl<C, A> Proposals<C, A> {
     /// Returns all unanswered changes for modification, after their earlier proposals have become invalid.
     /// The caller must resubmit them now.
     pub fn renew(&mut self, now: Duration) -> impl Iterator<Item = &mut InFlight<C, A>> {
-        self.wait = self.patience();
+        self.wait = self.resubmit_timeout();
         self.resubmit_at = (!self.in_flight.is_empty()).then(|| now + self.wait);
         self.in_flight.iter_mut()
     }
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn acceptance_frees_changes_in_order_up_to_its_revision() {
+    fn acceptance_releases_changes_in_order_up_to_its_revision() {
         let mut proposals = Proposals::new(7);
         proposals.push(at(0), "a", ());
         proposals.push(at(0), "b", ());
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn unanswered_changes_are_sent_again_in_order_and_ever_more_slowly() {
+    fn unanswered_changes_are_resubmitted_in_order_with_backoff() {
         let mut proposals = Proposals::new(0);
         proposals.push(at(0), "a", ());
         proposals.push(at(50), "b", ());
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_table_is_waited_for() {
+    fn resubmit_timeout_follows_the_commit_latency() {
         let mut proposals = Proposals::new(0);
         proposals.push(at(0), "a", ());
         assert!(proposals.pop_accepted(at(400), 1).is_some());
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_answer_to_the_same_revision_frees_nothing() {
+    fn duplicate_acceptance_releases_nothing() {
         let mut proposals = Proposals::new(0);
         proposals.push(at(0), "a", ());
         assert!(proposals.pop_accepted(at(1), 1).is_some());

@@ -19,7 +19,7 @@ const USER_MAX: usize = 253;
 
 /// Why a session ended, both as an accounting code and in detail.
 #[derive(Clone, Debug, PartialEq)]
-pub struct End {
+pub struct SessionEnd {
     /// Acct-Terminate-Cause (RFC 2866 §5.10).
     pub terminate_cause: u32,
     /// The detailed reason for operators.
@@ -27,7 +27,7 @@ pub struct End {
 }
 
 /// Derives a generic reason when only the Acct-Terminate-Cause is known.
-impl From<u32> for End {
+impl From<u32> for SessionEnd {
     fn from(terminate_cause: u32) -> Self {
         let why = match terminate_cause {
             terminate_cause::USER_REQUEST => Why::HungUp,
@@ -59,7 +59,7 @@ pub fn of(why: Why, detail: impl AsRef<[u8]>) -> Reason {
 }
 
 /// Adds the user name to the reason, for a subscriber whose link never opened.
-pub fn of_user(reason: Reason, user: &[u8]) -> Reason {
+pub fn with_user(reason: Reason, user: &[u8]) -> Reason {
     Reason {
         user: user[..user.len().min(USER_MAX)].to_vec(),
         ..reason
@@ -67,29 +67,29 @@ pub fn of_user(reason: Reason, user: &[u8]) -> Reason {
 }
 
 /// Starts the detail of a reason that concerns the setup of a LAC's tunnel. [`Why`] cannot gain a variant for that.
-pub const NO_TUNNEL: &[u8] = b"tunnel setup failed: ";
+pub const TUNNEL_SETUP_FAILED: &[u8] = b"tunnel setup failed: ";
 
 /// Builds the reason for a LAC's tunnel that either side refused.
 pub fn of_refused_tunnel(why: Why, text: impl AsRef<[u8]>) -> Reason {
-    of(why, [NO_TUNNEL, text.as_ref()].concat())
+    of(why, [TUNNEL_SETUP_FAILED, text.as_ref()].concat())
 }
 
 /// Builds the reason for a refused L2TPv3 call. `name` is `None` if the request could not be matched to a
 /// `[[pseudowire]]`.
 pub fn of_refused_pseudowire(name: Option<&str>, text: &[u8]) -> Reason {
-    let user = crate::rows::ethernet::listed_as(name.unwrap_or("(unidentified)"));
-    of_user(of(Why::CallRefused, text), user.as_bytes())
+    let user = crate::rows::ethernet::display_name(name.unwrap_or("(unidentified)"));
+    with_user(of(Why::CallRefused, text), user.as_bytes())
 }
 
 /// Appends the peer's message text to the detail.
 pub fn with_text(mut reason: Reason, text: &[u8]) -> Reason {
-    reason.detail = joined([&reason.detail, text], "; ");
+    reason.detail = join_non_empty([&reason.detail, text], "; ");
     reason.detail.truncate(DETAIL_MAX);
     reason
 }
 
 /// Joins the parts that are not empty.
-pub fn joined<'a>(parts: impl IntoIterator<Item = &'a [u8]>, separator: &str) -> Vec<u8> {
+pub fn join_non_empty<'a>(parts: impl IntoIterator<Item = &'a [u8]>, separator: &str) -> Vec<u8> {
     let parts: Vec<_> = parts.into_iter().filter(|part| !part.is_empty()).collect();
     parts.join(separator.as_bytes())
 }
@@ -154,7 +154,7 @@ const fn ncp_name(ncp: Ncp) -> &'static str {
 }
 
 /// Converts the cause with which a site-to-site PPP link ended into a reason.
-pub fn of_own_link(cause: Cause) -> Reason {
+pub fn of_site_link(cause: Cause) -> Reason {
     let reason = of_link(cause);
     let why = match reason.why() {
         Why::Silent | Why::NoPpp => Why::SiteSilent,
@@ -177,18 +177,18 @@ pub fn of_call(end: &CallEnd, was_connected: bool) -> Reason {
                 call_result::LOSS_OF_CARRIER | call_result::NO_CARRIER => Why::LineLost,
                 _ => Why::LacCleared,
             };
-            of(why, said_in_cdn(cdn))
+            of(why, describe_cdn(cdn))
         }
         CallEnd::Peer(None) => of(Why::LacCleared, "the CDN could not be parsed"),
         CallEnd::Local(result) if !result.text.is_empty() => of(Why::Protocol, &result.text),
         CallEnd::Local(_) if !was_connected => of(Why::NotConnected, ""),
-        CallEnd::Local(result) => of(Why::Protocol, said_by_lac(result, b"")),
+        CallEnd::Local(result) => of(Why::Protocol, describe_result(result, b"")),
         CallEnd::Replaced => of(Why::LacCleared, "the peer reused the session ID for a new call"),
     }
 }
 
 /// Builds the reason for a site-to-site call that the peer or the L2TP layer ended.
-pub fn of_own_call(end: &CallEnd) -> Reason {
+pub fn of_site_call(end: &CallEnd) -> Reason {
     let mut reason = of_call(end, true);
     if matches!(reason.why(), Why::LacCleared | Why::LineLost) {
         reason.why = Why::SiteCleared.into();
@@ -203,7 +203,7 @@ pub fn of_unanswered_call(end: &CallEnd) -> Reason {
         CallEnd::Local(result) if result.result == call_result::NOT_ESTABLISHED_IN_TIME => {
             return of(Why::SiteSilent, "no answer within [l2tp] connect_timeout");
         }
-        CallEnd::Peer(None) | CallEnd::Local(_) | CallEnd::Replaced => return of_own_call(end),
+        CallEnd::Peer(None) | CallEnd::Local(_) | CallEnd::Replaced => return of_site_call(end),
     };
     let (why, outcome) = match cdn.result.result {
         call_result::BUSY => (Why::SiteCleared, "the number is busy"),
@@ -212,7 +212,7 @@ pub fn of_unanswered_call(end: &CallEnd) -> Reason {
         call_result::INVALID_DESTINATION => (Why::SiteCleared, "invalid number"),
         _ => (Why::SiteCleared, "the call was refused"),
     };
-    of(why, [outcome.as_bytes(), b", ", &said_in_cdn(cdn)].concat())
+    of(why, [outcome.as_bytes(), b", ", &describe_cdn(cdn)].concat())
 }
 
 /// Builds the reason for the sessions of a closed tunnel. `own` is the reason to use if this node closed the
@@ -222,7 +222,7 @@ pub fn of_tunnel(end: &CloseReason, own: Reason) -> Reason {
         // The close was not requested, so the L2TP layer caused it.
         CloseReason::Local(result) if own.why() == Why::Unknown => of(Why::Protocol, &result.text),
         CloseReason::Local(_) => own,
-        CloseReason::Peer(Some(result)) => of(Why::LacClosedTunnel, said_by_lac(result, &result.text)),
+        CloseReason::Peer(Some(result)) => of(Why::LacClosedTunnel, describe_result(result, &result.text)),
         CloseReason::Peer(None) => of(Why::LacClosedTunnel, ""),
         CloseReason::NoAnswer => of(Why::LacSilent, ""),
         CloseReason::TieLost => of(Why::SiteSpare, ""),
@@ -230,10 +230,10 @@ pub fn of_tunnel(end: &CloseReason, own: Reason) -> Reason {
 }
 
 /// The message sent when a site-to-site tunnel is closed because it is redundant.
-pub const SPARE: &str = "another line does the work";
+pub const REDUNDANT_LINK_TEXT: &str = "another line does the work";
 
 /// Builds the reason for an outbound tunnel that never opened, from the close reason in its row.
-pub fn of_unopened(said: Option<&CloseReasonRow>) -> Reason {
+pub fn of_unopened_tunnel(said: Option<&CloseReasonRow>) -> Reason {
     match said {
         // Either side may have detected this: the tunnel secrets differ, or our host name is not allowed.
         Some(said) if said.result_code == stop_result::NOT_AUTHORIZED.into() => {
@@ -242,29 +242,32 @@ pub fn of_unopened(said: Option<&CloseReasonRow>) -> Reason {
         Some(said) if said.by_peer => {
             let code = |code: u32| u16::try_from(code).unwrap_or(u16::MAX);
             let result = ResultCode::with_error(code(said.result_code), code(said.error_code), "");
-            of(Why::SiteCleared, said_by_lac(&result, &said.message))
+            of(Why::SiteCleared, describe_result(&result, &said.message))
         }
-        Some(said) if said.message == SPARE.as_bytes() => of(Why::SiteSpare, ""),
+        Some(said) if said.message == REDUNDANT_LINK_TEXT.as_bytes() => of(Why::SiteSpare, ""),
         _ => of(Why::SiteSilent, ""),
     }
 }
 
 /// Formats a CDN's result code, PPP Disconnect Cause Codes (RFC 3145) and Q.931 cause, each with its text.
-fn said_in_cdn(cdn: &Cdn) -> Vec<u8> {
+fn describe_cdn(cdn: &Cdn) -> Vec<u8> {
     let ppp = cdn
         .disconnect
         .iter()
         .map(|it| ("PPP disconnect", it.code, &it.text));
     let q931 = cdn.q931.iter().map(|it| ("Q.931", it.cause, &it.text));
-    let mut said = said_by_lac(&cdn.result, &cdn.result.text);
+    let mut said = describe_result(&cdn.result, &cdn.result.text);
     for (kind, code, text) in ppp.chain(q931) {
         let text = if *text == cdn.result.text { &[][..] } else { text };
-        said.extend(joined([format!("; {kind} cause {code}").as_bytes(), text], ": "));
+        said.extend(join_non_empty(
+            [format!("; {kind} cause {code}").as_bytes(), text],
+            ": ",
+        ));
     }
     said
 }
 
-fn said_by_lac(result: &ResultCode, text: &[u8]) -> Vec<u8> {
+fn describe_result(result: &ResultCode, text: &[u8]) -> Vec<u8> {
     let error = result.error.filter(|error| *error != 0);
     let error = error.map_or_else(String::new, |error| format!(", error {error}"));
     let mut said = format!("result {}{error}", result.result).into_bytes();
@@ -296,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_lac_says_is_kept_in_its_words() {
+    fn reason_preserves_the_result_code_and_text_of_the_lac() {
         let cleared = |result| of_call(&CallEnd::Peer(Some(Box::new(Cdn::new(result)))), true);
         let lost = cleared(ResultCode::with_error(
             call_result::LOSS_OF_CARRIER,
@@ -342,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn our_own_word_for_the_end_of_a_tunnel_counts_if_the_end_is_ours() {
+    fn local_reason_applies_only_if_this_node_closed_the_tunnel() {
         let own = || of(Why::Shutdown, "");
         let result = ResultCode::new(stop_result::SHUTTING_DOWN);
         assert_eq!(of_tunnel(&CloseReason::Local(result.clone()), own()), own());

@@ -74,7 +74,7 @@ pub fn snapshot(
 
 /// Prefetches rows into the CPU cache. The cache misses overlap here, but would be sequential while each row
 /// is processed.
-pub fn fetch<'a>(rows: impl Iterator<Item = &'a Arc<SessionRow>> + Clone) {
+pub fn prefetch<'a>(rows: impl Iterator<Item = &'a Arc<SessionRow>> + Clone) {
     for row in rows.clone() {
         let ppp = row.ppp.as_ref().map(|ppp| {
             (
@@ -202,7 +202,7 @@ pub fn close_reason(reason: &CloseReason) -> CloseReasonRow {
         CloseReason::NoAnswer | CloseReason::TieLost => (None, false),
     };
     let unsaid = match reason {
-        CloseReason::TieLost => crate::reason::SPARE.into(),
+        CloseReason::TieLost => crate::reason::REDUNDANT_LINK_TEXT.into(),
         _ => Vec::new(),
     };
     CloseReasonRow {
@@ -236,7 +236,7 @@ pub fn session_from_icrq(
         nas_port: u32::from(tunnel.get()) << 16 | u32::from(session.get()),
         ..SessionRow::default()
     };
-    row.set_line_attributes(access_line::of_icrq(icrq));
+    row.set_line_attributes(access_line::from_icrq(icrq));
     row
 }
 
@@ -282,7 +282,7 @@ pub fn ppp_row(
     row.set_opened(Opened { table_ms, elapsed_ms });
     match (grant, before) {
         (Some(grant), _) => grant_row::write(&mut row, grant),
-        (None, Some(before)) => grant_row::keep(&mut row, before),
+        (None, Some(before)) => grant_row::copy_previous(&mut row, before),
         (None, None) => {}
     }
     row
@@ -292,7 +292,13 @@ pub fn ppp_row(
 /// configured MTU, allowing for MPPE.
 pub fn link_mtu(ppp: Option<&PppRow>, configured: u16) -> u16 {
     let Some(ppp) = ppp else { return configured };
-    let lower = |mtu: u16, limit: u32| if limit > 0 { mtu.min(low16(limit)) } else { mtu };
+    let lower = |mtu: u16, limit: u32| {
+        if limit > 0 {
+            mtu.min(saturate_u16(limit))
+        } else {
+            mtu
+        }
+    };
     let link = lower(configured, ppp.peer_mru).saturating_sub(mppe::overhead(ppp));
     lower(link, ppp.service.as_ref().map_or(0, |service| service.mtu))
 }
@@ -302,8 +308,8 @@ pub fn open_link(ppp: &PppRow) -> OpenLink {
     OpenLink {
         local_magic: ppp.local_magic,
         peer_magic: ppp.peer_magic,
-        local_mru: low16(ppp.local_mru),
-        peer_mru: low16(ppp.peer_mru),
+        local_mru: saturate_u16(ppp.local_mru),
+        peer_mru: saturate_u16(ppp.peer_mru),
         peer_pfc: ppp.peer_pfc,
         peer_acfc: ppp.peer_acfc,
         auth: auth_method(ppp.auth_method),
@@ -374,7 +380,7 @@ fn ncp_config(row: &NcpRow) -> Option<NcpConfig> {
 }
 
 /// Returns the IPv4 and IPv6 DNS servers that were assigned to the subscriber.
-pub fn name_servers(row: &SessionRow) -> Vec<IpAddr> {
+pub fn dns_servers(row: &SessionRow) -> Vec<IpAddr> {
     let ppp = row.ppp.iter();
     let v4 = ppp
         .clone()
@@ -387,7 +393,7 @@ pub fn name_servers(row: &SessionRow) -> Vec<IpAddr> {
 }
 
 /// Returns the link's local and peer IPv4 addresses, where IPCP has negotiated them.
-pub fn ends(row: &SessionRow) -> [Option<Ipv4Addr>; 2] {
+pub fn ipv4_addresses(row: &SessionRow) -> [Option<Ipv4Addr>; 2] {
     let ipcp = u32::from(Ncp::Ipcp.protocol());
     let ncps = row.ppp.iter().flat_map(PppRow::network_protocols);
     let open = ncps.into_iter().find(|ncp| ncp.open && ncp.protocol == ipcp);
@@ -396,7 +402,7 @@ pub fn ends(row: &SessionRow) -> [Option<Ipv4Addr>; 2] {
 }
 
 /// Returns whether the row marks this NCP as open.
-pub fn has_open(row: &SessionRow, ncp: Ncp) -> bool {
+pub fn is_ncp_open(row: &SessionRow, ncp: Ncp) -> bool {
     let protocol = u32::from(ncp.protocol());
     let ncps = row.ppp.iter().flat_map(PppRow::network_protocols);
     ncps.into_iter().any(|row| row.open && row.protocol == protocol)
@@ -482,7 +488,7 @@ pub fn peer(row: &TunnelRow) -> Option<std::net::SocketAddr> {
     row.peer_address()
 }
 
-const fn low16(value: u32) -> u16 {
+const fn saturate_u16(value: u32) -> u16 {
     if value > u16::MAX as u32 {
         u16::MAX
     } else {

@@ -19,17 +19,17 @@ use holdfast_ppp::{
 use holdfast_protocol::SessionId;
 use holdfast_protocol::message::Proxy;
 
-use super::address_reuse::Inherited;
+use super::address_reuse::ReusedNetwork;
 use super::entropy::Entropy;
 use super::ipv6::dhcp6::Duid;
-use super::ipv6::{self, Delegation, Services};
+use super::ipv6::{self, Ipv6Services, PrefixDelegationClient};
 use super::line_rate::LineRate;
 use super::rows::expiry::ExpiryChange;
-use super::rows::mppe::{self, Complaints};
+use super::rows::mppe::{self, DesyncDetector};
 use super::rows::terminating;
 use super::session_change::Change;
 use super::session_timeouts::Timeouts;
-use super::token_bucket::Pace;
+use super::token_bucket::TokenBucket;
 use super::tunnel::SessionRequest;
 use super::{Now, rows};
 
@@ -49,21 +49,22 @@ pub const SEQUENCE_BLOCK: u64 = 4096;
 /// The burst size and interval that limit a subscriber's PPP renegotiations. Each renegotiation costs two
 /// table changes on all nodes and a RADIUS request. CPEs renegotiate after a power cut or a configuration
 /// change.
-const RENEWALS_AT_ONCE: u32 = 5;
-const RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
+const RENEGOTIATION_BURST: u32 = 5;
+const RENEGOTIATION_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long a subscriber has to answer a liveness check.
-pub const SILENCE: Duration = Duration::from_secs(2);
+pub const LIVENESS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long IPCP and IPV6CP wait for each other. Opening both at once saves a change on every node and an Interim-Update.
-const SECOND_PROTOCOL_PATIENCE: Duration = Duration::from_millis(500);
+/// How long IPCP and IPV6CP wait for each other. Opening both at once saves a change on every node and an
+/// Interim-Update.
+const SECOND_NCP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Our interface identifier: fe80::1 on every link.
 const INTERFACE_ID: InterfaceId = [0, 0, 0, 0, 0, 0, 0, 1];
 
 /// Turns a random number into an interface identifier that is not universal (RFC 5072 §4.1), not zero and not
 /// ours.
-fn made_up(drawn: u64) -> InterfaceId {
+fn random_interface_id(drawn: u64) -> InterfaceId {
     const UNIVERSAL: u64 = 0x02 << 56;
     (drawn & !UNIVERSAL).max(2).to_be_bytes()
 }
@@ -110,9 +111,9 @@ pub struct Session {
     timeouts: Timeouts,
     grant: Option<Box<Grant>>,
     /// Router Advertisements and the DHCPv6 server, while IPV6CP is open.
-    ipv6: Option<Box<Services>>,
+    ipv6: Option<Box<Ipv6Services>>,
     /// The DHCPv6 client of a site-to-site link that requests a prefix, while IPV6CP is open.
-    delegation: Option<Box<Delegation>>,
+    delegation: Option<Box<PrefixDelegationClient>>,
     duid: Duid,
     /// See [`Session::set_carried`].
     carried: u16,
@@ -125,17 +126,17 @@ pub struct Session {
     is_judged: bool,
     /// Why the login was rejected or the session is ending, if that is more specific than the link's cause.
     reason: Option<Box<Reason>>,
-    renewals: Pace,
-    complaints: Option<Box<Complaints>>,
+    renewals: TokenBucket,
+    complaints: Option<Box<DesyncDetector>>,
     /// Rows that are proposed but not yet accepted.
-    asked: VecDeque<(Serial, Arc<SessionRow>)>,
+    asked: VecDeque<(ProposalOrigin, Arc<SessionRow>)>,
     next_serial: u32,
     commands: VecDeque<Command>,
 }
 
 /// Why a row was proposed, which determines what happens when it is accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Serial {
+enum ProposalOrigin {
     Link(u32),
     Sequence,
     Checkpoint,
@@ -170,7 +171,7 @@ impl Session {
                 let (proxy, is_server) = (proxy.map(rows::ppp_proxy), config.calling.is_none());
                 let mut link = Link::start(now.monotonic, config, proxy.as_ref(), entropy.seed());
                 if is_server {
-                    link.open_together(SECOND_PROTOCOL_PATIENCE);
+                    link.open_together(SECOND_NCP_TIMEOUT);
                 }
                 link
             }
@@ -189,7 +190,7 @@ impl Session {
             name: name.unwrap_or_default(),
             is_judged: false,
             reason: None,
-            renewals: Pace::default(),
+            renewals: TokenBucket::default(),
             complaints: None,
             asked: VecDeque::new(),
             // Start at a random serial, so that late replies to an earlier instance of this session do not
@@ -199,12 +200,12 @@ impl Session {
             commands: VecDeque::new(),
         };
         session.timeouts.follow(now, &session.row);
-        session.follow_delegation(now);
-        if rows::has_open(&session.row, Ncp::Ipv6cp) && !session.is_ppp_client() {
+        session.sync_delegation(now);
+        if rows::is_ncp_open(&session.row, Ncp::Ipv6cp) && !session.is_ppp_client() {
             let seed = session.entropy.seed();
-            session.ipv6 = Some(Box::new(Services::go_on(now.monotonic, seed)));
+            session.ipv6 = Some(Box::new(Ipv6Services::go_on(now.monotonic, seed)));
         }
-        session.settle(now);
+        session.drain_link_output(now);
         if let Some(cause) = ending {
             session.close(now, cause);
         }
@@ -247,12 +248,12 @@ impl Session {
 
     /// Handles a PPP control frame from the peer, or an IPv6 packet addressed to the LNS.
     pub fn handle_input(&mut self, now: Now, frame: &[u8]) {
-        self.note_alive();
+        self.confirm_liveness();
         let parsed = Frame::parse(frame).ok();
-        if parsed.is_some_and(|parsed| self.leaves_open(parsed))
+        if parsed.is_some_and(|parsed| self.starts_renegotiation(parsed))
             && !self
                 .renewals
-                .allows(now.monotonic, RENEWALS_AT_ONCE, RENEWAL_INTERVAL)
+                .allows(now.monotonic, RENEGOTIATION_BURST, RENEGOTIATION_INTERVAL)
         {
             // The peer's restart timer will retransmit the request.
             self.commands.push_back(Command::RenewalHeld);
@@ -260,13 +261,13 @@ impl Session {
         }
         if is_terminate_request(frame) {
             self.note_terminate_text(parsed.map_or(&[], |frame| frame.information));
-            self.note_ending(Cause::Terminated(Direction::Peer));
+            self.announce_ending(Cause::Terminated(Direction::Peer));
         }
         match parsed {
             Some(Frame {
                 protocol: protocol::IPV6,
                 information,
-            }) if self.is_ppp_client() => self.hear_far_end(now, information),
+            }) if self.is_ppp_client() => self.handle_site_ipv6(now, information),
             Some(Frame {
                 protocol: protocol::IPV6,
                 information,
@@ -278,26 +279,26 @@ impl Session {
             }
             _ => self.link.handle_input(now.monotonic, frame),
         }
-        self.settle(now);
+        self.drain_link_output(now);
     }
 
     /// Returns whether the frame is a Configure-Request for a protocol that is already open.
-    fn leaves_open(&self, frame: Frame<'_>) -> bool {
+    fn starts_renegotiation(&self, frame: Frame<'_>) -> bool {
         let is_open = match frame.protocol {
             protocol::LCP => self.link.is_established(),
-            protocol::IPCP => rows::has_open(&self.row, Ncp::Ipcp),
-            protocol::IPV6CP => rows::has_open(&self.row, Ncp::Ipv6cp),
+            protocol::IPCP => rows::is_ncp_open(&self.row, Ncp::Ipcp),
+            protocol::IPV6CP => rows::is_ncp_open(&self.row, Ncp::Ipv6cp),
             _ => false,
         };
         is_open && frame.information.first() == Some(&code::CONFIGURE_REQUEST)
     }
 
-    fn with_ipv6(&mut self, act: impl FnOnce(&mut Services, &PppRow, Duid) -> ipv6::Answer) {
+    fn with_ipv6(&mut self, act: impl FnOnce(&mut Ipv6Services, &PppRow, Duid) -> ipv6::Ipv6Output) {
         let (Some(services), Some(ppp)) = (&mut self.ipv6, &self.row.ppp) else {
             return;
         };
         services.set_carried(self.carried);
-        let ipv6::Answer { frame, count } = act(services, ppp, self.duid);
+        let ipv6::Ipv6Output { frame, count } = act(services, ppp, self.duid);
         self.commands.extend(frame.map(Command::SendFrame));
         self.commands.extend(count.map(Command::CountIpv6));
     }
@@ -309,16 +310,16 @@ impl Session {
     }
 
     /// Starts a liveness check, because the subscriber seems to have reconnected. The session ends unless the
-    /// subscriber responds within [`SILENCE`].
+    /// subscriber responds within [`LIVENESS_TIMEOUT`].
     pub fn probe(&mut self, now: Now) {
         if self.row.is_open() {
             self.probed = true;
-            self.link.probe(now.monotonic, SILENCE);
-            self.settle(now);
+            self.link.probe(now.monotonic, LIVENESS_TIMEOUT);
+            self.drain_link_output(now);
         }
     }
 
-    fn note_alive(&mut self) {
+    fn confirm_liveness(&mut self) {
         if std::mem::take(&mut self.probed) {
             self.commands.push_back(Command::StillThere);
         }
@@ -326,7 +327,7 @@ impl Session {
 
     /// Records that the subscriber has sent data since the last call, so the line is alive and in use.
     pub fn note_data(&mut self, now: Now) {
-        self.note_alive();
+        self.confirm_liveness();
         self.link.note_received(now.monotonic);
         self.link.set_data_seen();
     }
@@ -354,21 +355,21 @@ impl Session {
         let was_open = self.row.is_open();
         self.row = row;
         match who {
-            Serial::Link(link_serial) => self.link.commit_accepted(now.monotonic, link_serial),
-            Serial::Change | Serial::Sequence | Serial::Checkpoint => {}
+            ProposalOrigin::Link(link_serial) => self.link.commit_accepted(now.monotonic, link_serial),
+            ProposalOrigin::Change | ProposalOrigin::Sequence | ProposalOrigin::Checkpoint => {}
         }
-        if !matches!(who, Serial::Sequence | Serial::Checkpoint) {
+        if !matches!(who, ProposalOrigin::Sequence | ProposalOrigin::Checkpoint) {
             self.timeouts.follow(now, &self.row);
         }
-        self.follow_delegation(now);
+        self.sync_delegation(now);
         if self.asked.is_empty() {
             // Free the queue's memory: there are many open sessions, and they rarely propose rows.
             self.asked = VecDeque::new();
         }
-        if matches!(who, Serial::Link(_)) && self.row.is_open() {
+        if matches!(who, ProposalOrigin::Link(_)) && self.row.is_open() {
             self.grant = None;
         }
-        self.settle(now);
+        self.drain_link_output(now);
         if !was_open && self.row.is_open() {
             self.commands.push_back(Command::Online);
         }
@@ -376,23 +377,23 @@ impl Session {
 
     /// Reserves the next block of data sequence numbers. Called when half of the reserved numbers are used.
     pub fn reserve_sequence(&mut self, now: Now) {
-        if self.asked.iter().any(|(who, _)| *who == Serial::Sequence) {
+        if self.asked.iter().any(|(who, _)| *who == ProposalOrigin::Sequence) {
             return;
         }
         let mut row = self.latest_row();
         row.sequence_reserved += SEQUENCE_BLOCK;
-        self.ask(Serial::Sequence, row);
-        self.settle(now);
+        self.propose_row(ProposalOrigin::Sequence, row);
+        self.drain_link_output(now);
     }
 
     /// Proposes a change to an open session's settings. The requester reads the result from the session
     /// table.
     pub fn change(&mut self, now: Now, change: &Change) {
         if let Some(row) = change.applied(self.latest_row()) {
-            let expiry = ExpiryChange::of_coa(change.expires_unix_s);
-            self.ask_for(Serial::Change, row, None, Vec::new(), expiry);
+            let expiry = ExpiryChange::from_coa(change.expires_unix_s);
+            self.propose_row_with(ProposalOrigin::Change, row, None, Vec::new(), expiry);
         }
-        self.settle(now);
+        self.drain_link_output(now);
     }
 
     /// Returns the user name that the CPE sent to this instance, authenticated or not.
@@ -403,13 +404,13 @@ impl Session {
     /// Handles all timers that are due.
     pub fn handle_timeout(&mut self, now: Now) {
         if let Some(cause) = self.timeouts.expired(now.monotonic) {
-            self.note_ending(cause);
+            self.announce_ending(cause);
             self.link.close(now.monotonic, cause);
         }
         self.link.handle_timeout(now.monotonic);
         self.with_ipv6(|services, ppp, _| services.handle_timeout(now.monotonic, ppp));
         self.delegation_timeout(now);
-        self.settle(now);
+        self.drain_link_output(now);
     }
 
     /// Returns when [`Self::handle_timeout`] must be called next.
@@ -434,7 +435,7 @@ impl Session {
         command
     }
 
-    fn settle(&mut self, now: Now) {
+    fn drain_link_output(&mut self, now: Now) {
         while let Some(output) = self.link.poll_output() {
             match output {
                 Output::Frame(frame) => self.commands.push_back(Command::SendFrame(frame)),
@@ -446,11 +447,11 @@ impl Session {
                 Output::Commit { serial, transition } => self.commit(now, serial, transition),
                 Output::Finished(cause) => self.finish(cause),
                 Output::Count(counter) => self.commands.push_back(Command::Count(counter)),
-                Output::Refused(text) => self.on_turned_away(&text),
+                Output::Refused(text) => self.on_login_rejected(&text),
                 Output::Up(Ncp::Ipv6cp) if self.is_ppp_client() => {}
                 Output::Up(Ncp::Ipv6cp) => {
                     let seed = self.entropy.seed();
-                    self.ipv6 = Some(Box::new(Services::begin(now.monotonic, seed)));
+                    self.ipv6 = Some(Box::new(Ipv6Services::begin(now.monotonic, seed)));
                 }
                 Output::Down(Ncp::Ipv6cp) => self.ipv6 = None,
                 Output::Up(Ncp::Ipcp) | Output::Down(Ncp::Ipcp) => {}
@@ -475,27 +476,27 @@ impl Session {
                     let service = &grant.profile.service;
                     LineRate::store(&mut row, [service.line_up, service.line_down]);
                     replaces = grant.replaces;
-                    expiry = ExpiryChange::of_login(grant.profile.expires_unix_s);
+                    expiry = ExpiryChange::from_login(grant.profile.expires_unix_s);
                     // Needed only for the first NCP that opens. After that, the networks are already in the
                     // row.
                     inherits = std::mem::take(&mut grant.inherits);
                 }
             }
-            Transition::Leave { ending } => terminating::leave_open(&mut row, ending),
+            Transition::Leave { ending } => terminating::mark_not_open(&mut row, ending),
         }
-        self.ask_for(Serial::Link(serial), row, replaces, inherits, expiry);
+        self.propose_row_with(ProposalOrigin::Link(serial), row, replaces, inherits, expiry);
     }
 
-    fn ask(&mut self, who: Serial, row: SessionRow) {
-        self.ask_for(who, row, None, Vec::new(), ExpiryChange::Keep);
+    fn propose_row(&mut self, who: ProposalOrigin, row: SessionRow) {
+        self.propose_row_with(who, row, None, Vec::new(), ExpiryChange::Keep);
     }
 
-    fn ask_for(
+    fn propose_row_with(
         &mut self,
-        who: Serial,
+        who: ProposalOrigin,
         row: SessionRow,
         replaces: Option<SessionKey>,
-        inherits: Vec<Inherited>,
+        inherits: Vec<ReusedNetwork>,
         expiry: ExpiryChange,
     ) {
         let serial = self.next_serial;

@@ -4,7 +4,7 @@
 use holdfast_cluster::records::{PppRow, SessionRow};
 use serde::{Deserialize, Serialize};
 
-use super::coa_replay::{self, Mark, Standing};
+use super::coa_replay::{self, CoaRequestId, ReplayCheck};
 use super::line_rate::LineRate;
 use super::rows::grant_row;
 
@@ -61,7 +61,7 @@ pub struct Change {
     pub classes: Option<Vec<Vec<u8>>>,
     /// Identifies the CoA request behind this change, so that a replay is not applied again.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub order: Option<Mark>,
+    pub order: Option<CoaRequestId>,
 }
 
 impl Change {
@@ -74,11 +74,11 @@ impl Change {
     /// recorded that request. Without one, the row must have all the new values.
     pub fn is_in(&self, row: &SessionRow) -> bool {
         if let Some(order) = self.order {
-            return coa_replay::standing(row, order) == Standing::Followed;
+            return coa_replay::check_replay(row, order) == ReplayCheck::Followed;
         }
         row.ppp.as_ref().is_some_and(|ppp| {
             let mut changed = ppp.clone();
-            self.replace(&mut changed);
+            self.apply_to_ppp_row(&mut changed);
             changed == *ppp && self.line_rates(row) == LineRate::of(row)
         })
     }
@@ -87,18 +87,18 @@ impl Change {
     /// superseded.
     pub fn is_outdated(&self, row: &SessionRow) -> bool {
         self.order
-            .is_some_and(|order| coa_replay::standing(row, order) == Standing::Forgotten)
+            .is_some_and(|order| coa_replay::check_replay(row, order) == ReplayCheck::Forgotten)
     }
 
     /// Returns `row` with the change applied, or `None` if the session is not open or the request is not new.
     pub fn applied(&self, mut row: SessionRow) -> Option<SessionRow> {
         if let Some(order) = self.order {
-            if coa_replay::standing(&row, order) != Standing::New {
+            if coa_replay::check_replay(&row, order) != ReplayCheck::New {
                 return None;
             }
-            coa_replay::note(&mut row, order);
+            coa_replay::record_applied(&mut row, order);
         }
-        self.replace(row.ppp.as_mut().filter(|ppp| ppp.is_open())?);
+        self.apply_to_ppp_row(row.ppp.as_mut().filter(|ppp| ppp.is_open())?);
         let line_rates = self.line_rates(&row);
         LineRate::store(&mut row, line_rates);
         Some(row)
@@ -118,7 +118,7 @@ impl Change {
         [self.line_up.unwrap_or(up), self.line_down.unwrap_or(down)]
     }
 
-    fn replace(&self, ppp: &mut PppRow) {
+    fn apply_to_ppp_row(&self, ppp: &mut PppRow) {
         fn set<T: Clone>(into: &mut T, value: Option<&T>) {
             if let Some(value) = value {
                 into.clone_from(value);
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_absent_stays() {
+    fn unset_fields_are_left_unchanged() {
         let service = Service {
             rate_up: 5,
             rate_down: 6,
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_left_to_hold_to_leaves_nothing_in_the_row() {
+    fn removing_the_last_limit_removes_the_service_from_the_row() {
         let before = open(PppRow::default());
         let row = rate_up(9).applied(before.clone()).expect("it is open");
         assert_ne!(row, before);
@@ -242,9 +242,9 @@ mod tests {
 
     /// S-157: a replay of the first request after the second one has no effect.
     #[test]
-    fn s_157_an_order_is_followed_once_whatever_came_after_it() {
+    fn s_157_replayed_coa_request_is_not_applied_again() {
         let order = |signature, rate| Change {
-            order: Some(Mark {
+            order: Some(CoaRequestId {
                 made_at: 100,
                 signature,
             }),

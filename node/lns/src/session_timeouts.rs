@@ -13,18 +13,18 @@ use holdfast_ppp::Cause;
 use super::Now;
 
 /// Number of traffic polls per idle timeout.
-const LOOKS: u32 = 8;
-const LOOK_MIN: Duration = Duration::from_secs(1);
+const POLLS_PER_IDLE_TIMEOUT: u32 = 8;
+const MIN_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The session and idle deadlines of one session, on the monotonic clock.
 #[derive(Debug, Default)]
 pub struct Timeouts {
     ends_at: Option<Duration>,
-    idle: Option<Idle>,
+    idle: Option<IdleTimer>,
 }
 
 #[derive(Debug)]
-struct Idle {
+struct IdleTimer {
     limit: Duration,
     /// When a poll last found new traffic, or when the timer started.
     since: Duration,
@@ -47,14 +47,14 @@ impl Timeouts {
         });
         self.idle = seconds(ppp.idle_timeout).map(|limit| {
             let since = self.idle.as_ref().map_or(now.monotonic, |idle| idle.since);
-            Idle {
+            IdleTimer {
                 limit,
                 since,
                 reported_until: self
                     .idle
                     .as_ref()
                     .map_or(Duration::MAX, |idle| idle.reported_until),
-                next_look: next_look(now.monotonic, since, limit),
+                next_look: next_poll_time(now.monotonic, since, limit),
             }
         });
     }
@@ -81,12 +81,13 @@ impl Timeouts {
         }
         let idle = self.idle.as_mut()?;
         if now < idle.since + idle.limit {
-            idle.next_look = next_look(now, idle.since, idle.limit);
+            idle.next_look = next_poll_time(now, idle.since, idle.limit);
             return None;
         }
         if idle.reported_until < idle.since + idle.limit {
             // Backs off, because a member can be missing for a long time.
-            idle.next_look = now + ((now - idle.since - idle.limit) / LOOKS).max(LOOK_MIN);
+            idle.next_look =
+                now + ((now - idle.since - idle.limit) / POLLS_PER_IDLE_TIMEOUT).max(MIN_POLL_INTERVAL);
             return None;
         }
         self.idle = None;
@@ -100,8 +101,8 @@ impl Timeouts {
     }
 }
 
-fn next_look(now: Duration, since: Duration, limit: Duration) -> Duration {
-    let pause = (limit / LOOKS).max(LOOK_MIN);
+fn next_poll_time(now: Duration, since: Duration, limit: Duration) -> Duration {
+    let pause = (limit / POLLS_PER_IDLE_TIMEOUT).max(MIN_POLL_INTERVAL);
     (now + pause).min((since + limit).max(now))
 }
 
@@ -142,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_lasts_from_when_it_opened_whoever_owns_it() {
+    fn session_timeout_runs_from_the_opening_across_failovers() {
         let mut timeouts = Timeouts::default();
         timeouts.follow(now(1_040), &row(100, 0, true));
         assert_eq!(timeouts.deadline(), Some(at(1_110)));
@@ -168,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn data_keeps_a_session_that_may_not_idle() {
+    fn traffic_resets_the_idle_timeout() {
         let mut timeouts = Timeouts::default();
         timeouts.follow(now(2_000), &row(0, 80, true));
         let mut ended = None;
@@ -188,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn the_shortest_limit_is_kept_to_the_second() {
+    fn idle_timeout_of_one_second_expires_on_time() {
         let mut timeouts = Timeouts::default();
         timeouts.follow(now(2_000), &row(0, 1, true));
         assert_eq!(timeouts.deadline(), Some(at(2_001)));
@@ -196,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_that_change_count_from_the_same_beginning() {
+    fn changed_idle_timeout_keeps_its_start_time() {
         let mut timeouts = Timeouts::default();
         timeouts.follow(now(2_000), &row(0, 80, true));
         timeouts.follow(now(2_050), &row(0, 60, true));
@@ -205,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_not_open_or_has_no_limit_has_no_deadline() {
+    fn closed_or_unlimited_session_has_no_deadline() {
         let mut timeouts = Timeouts::default();
         timeouts.follow(now(2_000), &row(50, 50, true));
         for other in [row(50, 50, false), row(0, 0, true), SessionRow::default()] {

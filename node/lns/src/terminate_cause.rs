@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_lac_says_of_a_call() {
+    fn cdn_result_maps_to_a_terminate_cause() {
         let said = |result| {
             let cdn = Cdn::new(ResultCode::new(result));
             of_call(&CallEnd::Peer(Some(Box::new(cdn))))
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn how_a_tunnel_ends() {
+    fn tunnel_close_reason_maps_to_a_terminate_cause() {
         let said = |result| of_tunnel(&CloseReason::Peer(Some(ResultCode::new(result))), NAS_REBOOT);
         assert_eq!(said(stop_result::GENERAL_REQUEST), LOST_SERVICE);
         assert_eq!(said(stop_result::SHUTTING_DOWN), LOST_SERVICE);

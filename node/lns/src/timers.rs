@@ -9,14 +9,14 @@ use std::collections::hash_map::Entry;
 use std::hash::Hash;
 use std::time::Duration;
 
-use holdfast_dataplane::routes::AssignedMap;
+use holdfast_dataplane::routes::TrustedKeyMap;
 
 /// At most one deadline per key, in order of time.
 #[derive(Debug)]
 pub struct TimerTable<K> {
     /// The keys, sorted by a time that is no later than their deadline.
     order: BTreeSet<(Duration, K)>,
-    deadlines: AssignedMap<K, Deadline>,
+    deadlines: TrustedKeyMap<K, Deadline>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -30,7 +30,7 @@ impl<K> Default for TimerTable<K> {
     fn default() -> Self {
         Self {
             order: BTreeSet::new(),
-            deadlines: AssignedMap::default(),
+            deadlines: TrustedKeyMap::default(),
         }
     }
 }
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_moved_on_comes_in_its_turn_and_one_that_moved_back_too() {
+    fn postponed_and_advanced_deadlines_expire_in_order() {
         let mut timers = TimerTable::default();
         timers.set('a', Some(at(1)));
         timers.set('b', Some(at(3)));

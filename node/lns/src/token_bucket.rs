@@ -4,13 +4,14 @@ use std::time::Duration;
 
 /// A token bucket stored as a single timestamp, because every session has one.
 #[derive(Clone, Debug, Default)]
-pub struct Pace {
+pub struct TokenBucket {
     /// When the bucket is full again, in nanoseconds.
     full_at_ns: u64,
 }
 
-impl Pace {
-    /// Takes a token, or returns the time until there is one. The bucket holds `burst` tokens and gains one per `interval`.
+impl TokenBucket {
+    /// Takes a token, or returns the time until there is one. The bucket holds `burst` tokens and gains one
+    /// per `interval`.
     pub fn take(&mut self, now: Duration, burst: u32, interval: Duration) -> Result<(), Duration> {
         let full_at = now.max(Duration::from_nanos(self.full_at_ns)) + interval;
         let wait = full_at.saturating_sub(now + interval * burst);
@@ -55,8 +56,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn some_at_once_then_one_in_an_interval_and_credit_does_not_grow() {
-        let mut pace = Pace::default();
+    fn allows_a_burst_then_one_per_interval_and_caps_the_credit() {
+        let mut pace = TokenBucket::default();
         let mut happened = |from: u64, to: u64| {
             let times = (from..to).map(|tenth| Duration::from_millis(100 * tenth));
             times

@@ -27,7 +27,7 @@ use holdfast_protocol::{
 
 use super::entropy::Entropy;
 use super::proposals::Proposals;
-use super::reason::{self, End};
+use super::reason::{self, SessionEnd};
 use super::ride_through::gap::GapDetector;
 use super::rows::session_kind::{Leg, SessionKind};
 use super::{Now, terminate_cause};
@@ -50,21 +50,21 @@ mod speeds;
 mod tests;
 
 pub use circuits::CircuitPolicy;
-pub use commands::{CallRefusal, Command, Occurrence, RefusedSession, SessionRequest};
+pub use commands::{CallRefusal, Command, RefusedSession, SessionRequest, TunnelCounter};
 pub use extensions::ExtensionLists;
-use outbound::Dialling;
-pub use outbound::{Bring, dialled_endpoint, first_row, note_endpoint, tie_breaker};
+use outbound::OutboundState;
+pub use outbound::{OutboundCall, dialled_endpoint, first_row, store_dialled_endpoint, tie_breaker};
 pub use outgoing::NumberPolicy;
-use pending_setups::UnderWay;
+use pending_setups::PendingSetups;
 use pseudowires::Pseudowires;
 pub use pseudowires::V3Settings;
-use refused_change::Interruption;
-pub use restore::Birth;
+use refused_change::RefusedChange;
+pub use restore::RestoreParams;
 pub use speeds::StoredRows;
 
 /// The hold-down of a freed session ID. It is slightly longer than the table requires, because table time
 /// advances in steps.
-const SESSION_ID_REST: Duration = Duration::from_millis(ID_REST_MS + 2 * TABLE_TIME_STEP_MS);
+const SESSION_ID_HOLD_DOWN: Duration = Duration::from_millis(ID_REST_MS + 2 * TABLE_TIME_STEP_MS);
 
 /// Which calls a tunnel carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,7 +84,7 @@ enum Purpose {
 
 /// The output that is held until a change is accepted.
 #[derive(Debug)]
-struct Release {
+struct HeldOutput {
     progress: Progress,
     effects: Vec<Command>,
     /// The extension changes that were proposed with the change.
@@ -104,9 +104,9 @@ pub struct Tunnel {
     /// The row's deadline in table time. For a closed tunnel, this is when its tombstone expires.
     deadline_ms: u64,
     proposed: Progress,
-    proposals: Proposals<Arc<ChangeTunnel>, Release>,
+    proposals: Proposals<Arc<ChangeTunnel>, HeldOutput>,
     /// Set after the table has refused a change. Nothing is proposed until the tunnel has a new generation.
-    interruption: Option<Interruption>,
+    interruption: Option<RefusedChange>,
     /// Sessions that must restart from their rows. Until then their proposed rows are ignored, because they
     /// build on a refused row.
     beginning_anew: BTreeSet<SessionId>,
@@ -122,7 +122,7 @@ pub struct Tunnel {
     waiting: BTreeMap<SessionId, SessionRow>,
     /// Every session that the table has or is about to have.
     sessions: BTreeSet<SessionId>,
-    under_way: UnderWay,
+    under_way: PendingSetups,
     pseudowires: Pseudowires,
     /// Session IDs in hold-down, with the time from which each may be reused.
     resting: BTreeMap<SessionId, Duration>,
@@ -139,10 +139,10 @@ pub struct Tunnel {
     /// The Ns after the last message that was sent.
     next_to_send: u16,
     /// The cause and reason for the sessions that end with the tunnel.
-    end: End,
+    end: SessionEnd,
     purpose: Purpose,
     /// `None` if the peer has opened the tunnel.
-    dialling: Option<Dialling>,
+    dialling: Option<OutboundState>,
     numbers: Option<Box<dyn NumberPolicy>>,
     circuits: Option<Box<dyn CircuitPolicy>>,
     stored_rows: Option<Box<dyn StoredRows>>,
@@ -157,7 +157,7 @@ pub struct Tunnel {
     /// Outbound calls that wait for the tunnel to be established. They have no row yet.
     unsaid: BTreeSet<SessionId>,
     /// Sessions whose link is being ended, and why.
-    ending: BTreeMap<SessionId, End>,
+    ending: BTreeMap<SessionId, SessionEnd>,
     /// Sessions whose login was rejected, with the reason.
     refusals: BTreeMap<SessionId, Reason>,
     close_reason: Option<CloseReason>,
@@ -171,7 +171,7 @@ impl Tunnel {
             SessionKind::Terminated | SessionKind::Switched(Leg::Inbound(_)) => {}
             // The session of the inbound leg acts for both.
             SessionKind::Switched(Leg::Outbound(_)) => return None,
-            SessionKind::Site(_) => self.note_site(),
+            SessionKind::Site(_) => self.mark_as_site_tunnel(),
             SessionKind::Ethernet => return None,
         }
         let proxy = None;
@@ -207,7 +207,7 @@ impl Tunnel {
     pub fn rest_ids(&mut self, now: Now, resting: &[(SessionId, u64)]) {
         let until = |since_ms: u64| {
             let gone = Duration::from_millis(now.table_ms.saturating_sub(since_ms));
-            now.monotonic + SESSION_ID_REST.saturating_sub(gone)
+            now.monotonic + SESSION_ID_HOLD_DOWN.saturating_sub(gone)
         };
         let resting = resting
             .iter()
@@ -218,18 +218,18 @@ impl Tunnel {
     /// Handles a control message whose source address the caller has checked.
     pub fn handle_input(&mut self, now: Now, datagram: &[u8]) {
         self.receive(now, datagram);
-        self.settle(now);
+        self.process_pending(now);
     }
 
     fn receive(&mut self, now: Now, datagram: &[u8]) {
-        self.count(Occurrence::ControlReceived);
-        if self.is_repeat(datagram) {
-            self.count(Occurrence::ControlDuplicate);
+        self.count(TunnelCounter::ControlReceived);
+        if self.is_duplicate(datagram) {
+            self.count(TunnelCounter::ControlDuplicate);
         }
         self.skip_gap(now, datagram);
         let expected = self.connection.progress().received;
         if self.abandoned || self.connection.handle_input(now.monotonic, datagram).is_err() {
-            self.count(Occurrence::ControlDropped);
+            self.count(TunnelCounter::ControlDropped);
         } else if self.connection.progress().received != expected {
             self.gap.note_in_order(now.monotonic);
         }
@@ -258,7 +258,7 @@ impl Tunnel {
                 expiry,
             } => {
                 self.change_expiry(session, expiry);
-                self.complete(session, &mut row);
+                self.complete_row(session, &mut row);
                 self.under_way.put(session, &row);
                 let steps = inherits.into_iter().flat_map(|inherited| inherited.steps(&row));
                 self.changes.extend(steps.map(|step| put(step, None)));
@@ -278,24 +278,24 @@ impl Tunnel {
                 self.forget_session(now, session, end);
             }
         }
-        self.settle(now);
+        self.process_pending(now);
     }
 
     /// Clears one call from this side.
-    pub fn disconnect(&mut self, now: Now, session: SessionId, cdn: Cdn, end: impl Into<End>) {
+    pub fn disconnect(&mut self, now: Now, session: SessionId, cdn: Cdn, end: impl Into<SessionEnd>) {
         let end = end.into();
         self.handle_request(now, session, SessionRequest::End { cdn, end });
     }
 
     /// Closes the tunnel and with it its sessions.
-    pub fn close(&mut self, now: Now, result: ResultCode, end: impl Into<End>) {
+    pub fn close(&mut self, now: Now, result: ResultCode, end: impl Into<SessionEnd>) {
         if self.purpose == Purpose::Static {
             self.end_static(end.into());
         } else {
             self.end = end.into();
             self.connection.close(now.monotonic, result);
         }
-        self.settle(now);
+        self.process_pending(now);
     }
 
     /// Sends a HELLO, so that the peer answers.
@@ -303,7 +303,7 @@ impl Tunnel {
         if self.purpose != Purpose::Static {
             self.connection.probe(now.monotonic);
         }
-        self.settle(now);
+        self.process_pending(now);
     }
 
     /// Closes a half-open tunnel early, as if its setup had timed out.
@@ -326,7 +326,7 @@ impl Tunnel {
             self.end.reason = reason::of(Why::LacRestarted, "");
             self.drop_sessions();
             self.held.push(Command::Closed(CloseReason::NoAnswer));
-            self.settle(now);
+            self.process_pending(now);
         }
     }
 
@@ -336,13 +336,13 @@ impl Tunnel {
             self.connection.handle_timeout(now.monotonic);
         }
         self.resting.retain(|_, rested| *rested > now.monotonic);
-        self.ask_again(now);
+        self.resubmit_overdue(now);
         self.close_idle(now);
         if self.removal_at.is_some_and(|at| at <= now.monotonic) {
             self.removal_at = Some(now.monotonic + Duration::from_secs(5));
             self.commands.push_back(Command::ProposeRemoval);
         }
-        self.settle(now);
+        self.process_pending(now);
     }
 
     /// Returns when [`Self::handle_timeout`] must be called next.
@@ -352,10 +352,15 @@ impl Tunnel {
         } else {
             self.connection.poll_timeout()
         };
-        [connection, self.asks_again_at(), self.removal_at, self.idle_until]
-            .into_iter()
-            .flatten()
-            .min()
+        [
+            connection,
+            self.next_resubmit_at(),
+            self.removal_at,
+            self.idle_until,
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 
     /// Returns the next command.
@@ -365,12 +370,12 @@ impl Tunnel {
 
     /// Finishes an input: handles the connection's events, proposes the resulting changes, and queues the
     /// datagrams that may be sent.
-    fn settle(&mut self, now: Now) {
+    fn process_pending(&mut self, now: Now) {
         self.handle_events(now);
-        self.close_with_call(now);
+        self.close_if_site_call_ended(now);
         self.handle_events(now);
         self.propose(now);
-        self.watch_idle(now);
+        self.update_idle_timer(now);
         if self.abandoned {
             return;
         }
@@ -380,7 +385,7 @@ impl Tunnel {
                 self.transmit(datagram);
             }
         }
-        self.watch_acknowledgements(now);
+        self.update_stall_deadline(now);
         let progress = self.connection.progress();
         if self.state == TunnelState::Closing && !self.heard && progress.acknowledged == progress.queued {
             self.heard = true;
@@ -400,9 +405,9 @@ impl Tunnel {
                 }
                 ExtendedEvent::CircuitStatus { local } => self.on_circuit_status(local),
                 ExtendedEvent::SpeedsChanged { local, speeds } => self.on_speeds_changed(local, speeds),
-                ExtendedEvent::DigestRefused(error) => self.count(Occurrence::DigestRefused(error)),
+                ExtendedEvent::DigestRefused(error) => self.count(TunnelCounter::DigestRefused(error)),
                 ExtendedEvent::PseudowireRefused(result) => {
-                    self.count(Occurrence::CallReceived);
+                    self.count(TunnelCounter::CallReceived);
                     self.commands.push_back(Command::PseudowireRefused(result));
                 }
                 // The connection reports other kinds of event only if they have been enabled.
@@ -414,7 +419,7 @@ impl Tunnel {
     fn on_event(&mut self, now: Now, event: Event) {
         match event {
             Event::Established => {
-                self.say_brought();
+                self.propose_queued_calls();
                 self.held.push(Command::Established);
             }
             Event::CallRequested { peer, icrq } => self.on_call_requested(now, peer, &icrq),
@@ -426,7 +431,7 @@ impl Tunnel {
             } => self.on_call_closed(now, session, &reason),
             Event::Closed(reason) => {
                 let own = std::mem::take(&mut self.end.reason);
-                self.end = End {
+                self.end = SessionEnd {
                     terminate_cause: terminate_cause::of_tunnel(&reason, self.end.terminate_cause),
                     reason: reason::of_tunnel(&reason, own),
                 };
@@ -469,12 +474,12 @@ impl Tunnel {
         self.changes.clear();
     }
 
-    fn count(&mut self, occurrence: Occurrence) {
+    fn count(&mut self, occurrence: TunnelCounter) {
         self.commands.push_back(Command::Count(occurrence));
     }
 
     /// Returns whether a control message has a lower Ns than expected. Acknowledgements are never duplicates.
-    fn is_repeat(&self, datagram: &[u8]) -> bool {
+    fn is_duplicate(&self, datagram: &[u8]) -> bool {
         let behind = |ns: u16| ns.wrapping_sub(self.connection.progress().received) >= 0x8000;
         control_ns(datagram).is_some_and(behind)
     }
@@ -484,12 +489,12 @@ impl Tunnel {
         if let Some(ns) = ns {
             let repeated = ns.wrapping_sub(self.next_to_send) >= 0x8000;
             if repeated {
-                self.count(Occurrence::ControlRetransmitted);
+                self.count(TunnelCounter::ControlRetransmitted);
             } else {
                 self.next_to_send = ns.wrapping_add(1);
             }
             if self.is_held_back(&datagram, repeated) {
-                return self.count(Occurrence::CallHeld);
+                return self.count(TunnelCounter::CallHeld);
             }
         }
         self.commands.push_back(Command::Transmit(datagram));
@@ -498,7 +503,7 @@ impl Tunnel {
         }
     }
 
-    fn forget_session(&mut self, now: Now, session: SessionId, end: impl Into<End>) {
+    fn forget_session(&mut self, now: Now, session: SessionId, end: impl Into<SessionEnd>) {
         self.ending.remove(&session);
         self.refusals.remove(&session);
         self.site_calls.remove(&session);
@@ -506,12 +511,12 @@ impl Tunnel {
         self.extensions.remove(&Some(session));
         self.forget_circuit(session);
         if self.sessions.remove(&session) {
-            self.resting.insert(session, now.monotonic + SESSION_ID_REST);
+            self.resting.insert(session, now.monotonic + SESSION_ID_HOLD_DOWN);
             self.waiting.remove(&session);
             self.beginning_anew.remove(&session);
             self.under_way.forget(session);
             self.pseudowires.forget(session);
-            let End {
+            let SessionEnd {
                 terminate_cause,
                 reason,
             } = end.into();

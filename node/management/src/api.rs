@@ -27,11 +27,11 @@ pub mod why;
 pub use address_history::{HolderReport, Tenure};
 pub use aggregate::{AggregateStatus, AggregateUse, SessionAggregate};
 pub use client::{Client, ClientError};
-pub use cluster::{ClusterOrder, ClusterStatus, NodeStatus, RevokedCertificate};
+pub use cluster::{ClusterOperation, ClusterStatus, NodeStatus, RevokedCertificate};
 pub use condition::{Condition, ConditionCode};
 pub use finalization::{Finalized, PendingFinalization};
 pub use line_quality::{
-    EchoQuirk, LacInfo, LineQuality, Measurement, SeriesReport, Subject, Trouble, WorstLine,
+    EchoQuirk, LacInfo, LineQuality, Measurement, SeriesReport, SeriesSubject, Trouble, WorstLine,
 };
 pub use listener::{BindError, Listener};
 pub use pseudowire::EthernetInfo;

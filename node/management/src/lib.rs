@@ -1,4 +1,4 @@
-//! Types that all parts of the daemon share: metrics, logging, the management API and the support tools.
+//! The control socket with its requests and replies, and the types of the support commands.
 //!
 //! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
 

@@ -12,11 +12,13 @@ mod tracer;
 pub mod walled_garden;
 
 pub use drop_times::DropTimes;
-pub use search_index::{BlockTerms, BlockTermsBuilder, CallTerms, Lookup, Sieve, Term};
-pub use subscriber_match::{Identity, Key, LineIds, Match, Who, is_same_user};
+pub use search_index::{BlockTerms, BlockTermsBuilder, CallTerms, IndexQuery, RecordPrefilter, Term};
+pub use subscriber_match::{
+    CallIdentity, LineIds, MatchQuality, SubscriberKey, SubscriberQuery, is_same_user,
+};
 pub use trace_event::TraceEvent;
-pub use trace_l2tp::{Call, data_message};
-pub use trace_ppp::{without_secrets as frame_without_secrets, words as frame_in_words};
-pub use tracer::{Subject, Tracer, WATCHES_MAX};
+pub use trace_l2tp::{TracedControlMessage, data_message};
+pub use trace_ppp::{describe_frame as frame_in_words, without_secrets as frame_without_secrets};
+pub use tracer::{ACTIVE_TRACES_MAX, TraceSubject, Tracer};
 
-pub use holdfast_telemetry::names::shown;
+pub use holdfast_telemetry::names::escape_for_display;

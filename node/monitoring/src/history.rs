@@ -20,7 +20,7 @@ mod search;
 mod session_log;
 mod writer;
 
-pub use disk::Disk;
+pub use disk::HistoryFiles;
 pub use record::Record;
 pub use search::{Matches, Reader};
-pub use writer::{CallEvent, History, expire, look};
+pub use writer::{CallEvent, History, expire, prune_periodically};

@@ -6,7 +6,7 @@
 //! | `/ready` | 200 if this node would serve a new subscriber, otherwise 503 | The reasons for a 503, one per line |
 //! | `/metrics` | 200 | All metrics, for Prometheus |
 //!
-//! The caller supplies the content through [`Pages`]. This module handles the connections, and limits their
+//! The caller supplies the content through [`MonitoringSource`]. This module handles the connections, and limits their
 //! number and duration. All endpoints are read-only. No client can lock out a health probe: at the connection
 //! limit an old connection is closed for each new one, and connections take turns to have their requests
 //! served.
@@ -45,7 +45,7 @@ const LOG_TARGET: &str = "holdfast::http";
 /// other tasks of this thread.
 const METRICS_PAUSE: Duration = Duration::from_millis(20);
 /// Every connection is closed after this time, even if it is active. Monitoring clients reconnect.
-const LONGEST: Duration = Duration::from_secs(3600);
+const CONNECTION_LIFETIME_MAX: Duration = Duration::from_secs(3600);
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const OVERVIEW: &str = "holdfast\n\n\
@@ -54,7 +54,7 @@ const OVERVIEW: &str = "holdfast\n\n\
     /metrics  Prometheus metrics\n";
 
 /// Supplies the content of the health and metrics endpoints.
-pub trait Pages: Send + Sync + 'static {
+pub trait MonitoringSource: Send + Sync + 'static {
     /// Returns the reasons why this process should be restarted. Empty if it is healthy.
     fn unwell(&self) -> impl Future<Output = Vec<String>> + Send;
 
@@ -112,7 +112,7 @@ impl Sockets {
     }
 
     /// Returns one future per listener, which serves requests until it is dropped.
-    pub fn serve<P: Pages>(
+    pub fn serve<P: MonitoringSource>(
         self,
         pages: &Arc<P>,
         slots: &Arc<Slots>,
@@ -126,8 +126,8 @@ impl Sockets {
             async move {
                 tokio::select! {
                     biased;
-                    () = server.speak(stream, &slot) => {}
-                    () = sleep(LONGEST) => {}
+                    () = server.serve_connection(stream, &slot) => {}
+                    () = sleep(CONNECTION_LIFETIME_MAX) => {}
                 }
             }
         };
@@ -145,10 +145,10 @@ struct Server<P> {
     next_scrape: Mutex<Instant>,
 }
 
-impl<P: Pages> Server<P> {
-    async fn speak(&self, stream: Box<dyn Stream>, slot: &Slot) {
+impl<P: MonitoringSource> Server<P> {
+    async fn serve_connection(&self, stream: Box<dyn Stream>, slot: &Slot) {
         let service = service_fn(move |request: Request<Incoming>| async move {
-            let mut response = self.answer(request.method(), request.uri(), slot).await;
+            let mut response = self.handle_request(request.method(), request.uri(), slot).await;
             match slot.may_keep_alive() {
                 // Pipelined requests take turns with those of other connections.
                 true => yield_now().await,
@@ -169,7 +169,7 @@ impl<P: Pages> Server<P> {
         }
     }
 
-    async fn answer(&self, method: &Method, uri: &Uri, slot: &Slot) -> Response<Full<Bytes>> {
+    async fn handle_request(&self, method: &Method, uri: &Uri, slot: &Slot) -> Response<Full<Bytes>> {
         if method != Method::GET && method != Method::HEAD {
             let mut refusal = page(
                 StatusCode::METHOD_NOT_ALLOWED,
@@ -182,13 +182,13 @@ impl<P: Pages> Server<P> {
             return refusal;
         }
         match uri.path() {
-            "/live" => verdict("live", &slot.protecting(self.pages.unwell()).await),
+            "/live" => probe_response("live", &slot.protecting(self.pages.unwell()).await),
             // This is a query parameter because older releases ignore it, and the Helm chart must work with
             // their images too.
             "/ready" if uri.query() == Some("rollout") && self.pages.awaits_next_restart() => {
-                verdict("waiting for the restart of a frozen member", &[])
+                probe_response("waiting for the restart of a frozen member", &[])
             }
-            "/ready" => verdict("ready", &slot.protecting(self.pages.unready()).await),
+            "/ready" => probe_response("ready", &slot.protecting(self.pages.unready()).await),
             "/metrics" => page(StatusCode::OK, exposition::CONTENT_TYPE, self.scrape().await),
             "/" => page(StatusCode::OK, TEXT, OVERVIEW.to_owned()),
             _ => page(
@@ -208,7 +208,7 @@ impl<P: Pages> Server<P> {
     }
 }
 
-fn verdict(well: &str, troubles: &[String]) -> Response<Full<Bytes>> {
+fn probe_response(well: &str, troubles: &[String]) -> Response<Full<Bytes>> {
     match troubles.is_empty() {
         true => page(StatusCode::OK, TEXT, format!("{well}\n")),
         false => page(StatusCode::SERVICE_UNAVAILABLE, TEXT, troubles.join("\n") + "\n"),

@@ -36,16 +36,16 @@ use std::thread::{self, JoinHandle};
 
 use holdfast_cluster::NodeId;
 
-pub use self::bin::{Bin, Width};
+pub use self::bin::{Bin, BinWidth};
 pub use self::key::Key;
 use self::messages::Message;
 use self::probe_planner::Pause;
-pub use self::query::{Found, Range};
+pub use self::query::{QueryResult, Range};
 pub use self::recorder::Totals;
 pub use self::series::{Series, of_line};
 use holdfast_runtime::members::topics::{Listener, Topic};
 use holdfast_runtime::peers::Frame;
-use holdfast_runtime::table::Common;
+use holdfast_runtime::table::RuntimeHandles;
 use holdfast_telemetry::metrics::Counter;
 
 use self::store::Store;
@@ -56,10 +56,10 @@ const EVENTS_MAX: usize = 256;
 /// The handle through which the rest of the node reaches the measurements.
 #[derive(Debug)]
 pub struct Quality {
-    common: Common,
+    common: RuntimeHandles,
     store: Store,
     claims: Mutex<prober_election::Claims>,
-    exchange: query::Exchange,
+    exchange: query::PendingQueries,
     /// The totals by LAC profile, since the process started.
     totals: Mutex<recorder::TotalsByLac>,
     status: Mutex<probe_planner::Status>,
@@ -72,13 +72,17 @@ type Threads = (mpsc::Sender<()>, [JoinHandle<()>; 2]);
 
 impl Quality {
     /// Starts probing and recording. Must be called inside a tokio runtime.
-    pub fn start(common: Common) -> io::Result<Arc<Self>> {
+    pub fn start(common: RuntimeHandles) -> io::Result<Arc<Self>> {
         let (events, inbox) = mpsc::sync_channel(EVENTS_MAX);
         let node = common.config.load().node.clone();
         let quality = Arc::new(Self {
-            store: Store::new(node.data_dir.join(store::FOLDER), node.id, common.metrics.clone()),
+            store: Store::new(
+                node.data_dir.join(store::QUALITY_DIR),
+                node.id,
+                common.metrics.clone(),
+            ),
             claims: Mutex::default(),
-            exchange: query::Exchange::new(),
+            exchange: query::PendingQueries::new(),
             totals: Mutex::default(),
             status: Mutex::default(),
             events,

@@ -13,46 +13,46 @@ use holdfast_cluster::{NodeId, Table};
 use holdfast_protocol::TunnelId;
 use tokio::sync::mpsc;
 
-pub(super) use self::listing::{listed, page_of, tunnel_state};
+pub(super) use self::listing::{list_sessions, page_of, tunnel_state};
 use self::listing::{rows_after, tunnel_info};
-use self::status::{Census, counts};
-pub(super) use self::status::{note_current, pools, radius_status};
+use self::status::{StateCounts, counts};
+pub(super) use self::status::{pools, radius_status, update_limit_usage};
 use holdfast_aaa::Filters;
-use holdfast_control::actors::context::Shared;
-use holdfast_io::{Pulses, clock};
+use holdfast_control::actors::context::NodeHandles;
+use holdfast_io::{ThreadProgressRegistry, clock};
 use holdfast_management::api::{
-    ApiError, Backend, ClusterOrder, ClusterStatus, ErrorCode, EthernetInfo, Fault, HolderReport, LacInfo,
-    Page, ReloadReport, Reply, SeriesReport, SessionInfo, SiteInfo, StatusReport, Subject, Target, TraceLine,
-    TunStatus, TunnelInfo, WhyReport,
+    ApiError, Backend, ClusterOperation, ClusterStatus, ErrorCode, EthernetInfo, Fault, HolderReport,
+    LacInfo, Page, ReloadReport, Reply, SeriesReport, SeriesSubject, SessionInfo, SiteInfo, StatusReport,
+    Target, TraceLine, TunStatus, TunnelInfo, WhyReport,
 };
 use holdfast_monitoring::history::History;
 use holdfast_monitoring::quality::Quality;
 use holdfast_monitoring::watchers::disk_space::DiskSpace;
-use holdfast_monitoring::watchers::reachability::Outlook;
-use holdfast_monitoring::watchers::readiness::{Hindrance, Sources};
-use holdfast_runtime::accounting::Checkpoint;
+use holdfast_monitoring::watchers::reachability::RoutingStatus;
+use holdfast_monitoring::watchers::readiness::{ReadinessSources, ServiceProblem};
+use holdfast_runtime::accounting::CounterCheckpoint;
 use holdfast_runtime::keeper::Deposit;
-use holdfast_runtime::messages::{SessionOrder, ShardInput, TunnelOrder};
+use holdfast_runtime::messages::{SessionCommand, ShardInput, TunnelCommand};
 use holdfast_telemetry::logging::LogControl;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::names;
 
 use super::cluster::{commands, frozen};
 use super::commands::{disconnect, reload};
-use super::queries::search::There;
+use super::queries::search::FoundSession;
 use super::queries::{conditions, counters, fast_path, ipsec, quality, session_info, sites, trace, why};
-use super::{ConfigSource, Stop};
+use super::{ConfigSource, StopReason};
 
 const LOG_TARGET: &str = "holdfast::operator::backend";
 
-/// See [`Process::is_supervised`].
+/// See [`ProcessState::is_supervised`].
 pub const UNSUPERVISED: &str = "no supervisor was detected that would restart this process: run it as a \
      service (for systemd, with Restart=always), or set HOLDFAST_SUPERVISED=1 in its environment if it does \
      have a supervisor";
 
 /// The state of this process that only operator requests read or change.
 #[derive(Debug)]
-pub struct Process {
+pub struct ProcessState {
     /// When the process became ready, by the monotonic clock.
     pub started: Duration,
     /// Whether user data is forwarded.
@@ -60,11 +60,11 @@ pub struct Process {
     /// A description of the TUN device's state.
     pub tun_text: String,
     /// Whether the sockets for L2TPv3 over IP are open.
-    pub over_ip: super::OverIp,
+    pub over_ip: super::IpTransportState,
     /// The packet filters in use, with their counters.
     pub filters: ArcSwap<Filters>,
     /// Traffic counters as last written.
-    pub checkpoint: Arc<Checkpoint>,
+    pub checkpoint: Arc<CounterCheckpoint>,
     /// The descriptors deposited with the keeper, or `None` if the keeper is not used.
     pub deposit: Option<Arc<Deposit>>,
     /// The history of ended calls.
@@ -72,32 +72,32 @@ pub struct Process {
     /// The countdown to the finalization of an upgrade.
     pub finalization: super::cluster::finalization::Finalization,
     /// Exchanges shared networks with the other members until the upgrade is finalized.
-    pub netmasks: super::commands::netmasks::Exchange,
+    pub netmasks: super::commands::netmasks::SharedNetworkSync,
     /// The loss, latency and throughput of lines.
     pub quality: Arc<Quality>,
     /// Shows whether the critical threads are making progress.
-    pub pulses: Arc<Pulses>,
+    pub pulses: Arc<ThreadProgressRegistry>,
     /// The free space on the Raft log's volume.
     pub space: Arc<DiskSpace>,
     /// The result of the last reachability check for the LACs and the core.
-    pub outlook: Arc<ArcSwap<Outlook>>,
+    pub outlook: Arc<ArcSwap<RoutingStatus>>,
     /// Whether a supervisor restarts this process when it exits.
     pub is_supervised: bool,
     /// Since when each problem has existed.
-    pub onsets: conditions::Onsets,
+    pub onsets: conditions::ConditionStartTimes,
     /// Whether faults may be injected.
     pub fault_injection: bool,
 }
 
-impl Process {
+impl ProcessState {
     /// Returns the problems that prevent this node from serving normally.
-    pub fn hindrances(&self, shared: &Shared) -> Vec<Hindrance> {
+    pub fn hindrances(&self, shared: &NodeHandles) -> Vec<ServiceProblem> {
         self.sources(shared).facts().hindrances()
     }
 
     /// Returns the inputs for deciding whether this node can serve.
-    pub fn sources(&self, shared: &Shared) -> Sources {
-        Sources {
+    pub fn sources(&self, shared: &NodeHandles) -> ReadinessSources {
+        ReadinessSources {
             common: shared.common.clone(),
             gate: shared.engine.gate.clone(),
             outlook: self.outlook.clone(),
@@ -113,7 +113,7 @@ impl Process {
 
 /// How fresh the traffic counters in the reports on sessions are.
 #[derive(Clone, Copy, Debug)]
-enum Counters {
+enum CounterFreshness {
     /// The counters are checkpointed for each request, unless there are too many sessions for that.
     Exact,
     /// The counters may be as old as the last regular checkpoint.
@@ -123,10 +123,10 @@ enum Counters {
 /// Implements the management requests for this node.
 #[derive(Clone)]
 pub struct NodeBackend {
-    pub(super) shared: Arc<Shared>,
-    pub(super) process: Arc<Process>,
-    counters: Counters,
-    stop: mpsc::Sender<Stop>,
+    pub(super) shared: Arc<NodeHandles>,
+    pub(super) process: Arc<ProcessState>,
+    counters: CounterFreshness,
+    stop: mpsc::Sender<StopReason>,
     source: ConfigSource,
     log: LogControl,
 }
@@ -141,9 +141,9 @@ impl std::fmt::Debug for NodeBackend {
 
 impl NodeBackend {
     pub fn new(
-        shared: Arc<Shared>,
-        process: Arc<Process>,
-        stop: mpsc::Sender<Stop>,
+        shared: Arc<NodeHandles>,
+        process: Arc<ProcessState>,
+        stop: mpsc::Sender<StopReason>,
         source: ConfigSource,
         log: LogControl,
     ) -> Self {
@@ -153,7 +153,7 @@ impl NodeBackend {
             stop,
             source,
             log,
-            counters: Counters::Exact,
+            counters: CounterFreshness::Exact,
         }
     }
 
@@ -161,7 +161,7 @@ impl NodeBackend {
     /// second.
     pub fn for_frequent_requests(&self) -> Self {
         Self {
-            counters: Counters::Recent,
+            counters: CounterFreshness::Recent,
             ..self.clone()
         }
     }
@@ -171,7 +171,7 @@ impl NodeBackend {
     /// # Errors
     /// The file is invalid. Nothing has changed in that case.
     pub async fn reload_now(&self) -> Result<ReloadReport, ApiError> {
-        frozen::refuse(&self.shared)?;
+        frozen::refuse_if_frozen(&self.shared)?;
         let read = self.source.read.clone();
         let read = tokio::task::spawn_blocking(move || read()).await;
         let read = read.unwrap_or_else(|_| Err("cannot read the configuration file".into()));
@@ -198,14 +198,14 @@ impl NodeBackend {
         Ok(report)
     }
 
-    async fn ask<R: Send + 'static>(
+    async fn query_table<R: Send + 'static>(
         &self,
         read: impl FnOnce(&Table) -> R + Send + 'static,
     ) -> Result<R, ApiError> {
         let answer = frozen::unless_hung(&self.process, self.shared.table.ask_soon(read))
             .await
             .flatten();
-        frozen::refuse(&self.shared)?;
+        frozen::refuse_if_frozen(&self.shared)?;
         answer.ok_or_else(|| {
             ApiError::new(
                 ErrorCode::Unavailable,
@@ -218,7 +218,9 @@ impl NodeBackend {
     /// if the table does not respond.
     async fn table_time(&self) -> (u64, u64) {
         let published = self.shared.table.published();
-        let asked = self.ask(|table| (table.now_ms(), table.elapsed_ms())).await;
+        let asked = self
+            .query_table(|table| (table.now_ms(), table.elapsed_ms()))
+            .await;
         asked.unwrap_or_else(|_| (published.table_ms(), published.elapsed_ms()))
     }
 
@@ -226,17 +228,18 @@ impl NodeBackend {
     pub(super) async fn update_counters(&self) {
         let update = async {
             match self.counters {
-                Counters::Exact => self.process.checkpoint.update().await,
-                Counters::Recent => self.process.checkpoint.refresh().await,
+                CounterFreshness::Exact => self.process.checkpoint.update().await,
+                CounterFreshness::Recent => self.process.checkpoint.refresh().await,
             }
         };
         frozen::unless_hung(&self.process, update).await;
     }
 
     /// Builds one page of the session list. `now` is the table's time and its elapsed time, in milliseconds.
-    pub(super) fn page(&self, rows: &[There], limit: usize, now: (u64, u64)) -> Page<SessionInfo> {
-        let tell =
-            |(ids, row): &There| session_info::tell(&self.shared, &self.process.checkpoint, *ids, row, now);
+    pub(super) fn page(&self, rows: &[FoundSession], limit: usize, now: (u64, u64)) -> Page<SessionInfo> {
+        let tell = |(ids, row): &FoundSession| {
+            session_info::build(&self.shared, &self.process.checkpoint, *ids, row, now)
+        };
         let last = rows.last().filter(|_| rows.len() == limit);
         Page {
             items: rows.iter().map(tell).collect(),
@@ -250,10 +253,10 @@ impl Backend for NodeBackend {
         // Wait for the table's thread, so that the report includes the effect of the operator's last command.
         self.table_time().await;
         let (shared, node) = (&self.shared, self.shared.clone());
-        let census = why::blocking(move || Ok(Census::of(&node.directory))).await?;
-        note_current(shared);
+        let census = why::blocking(move || Ok(StateCounts::from_directory(&node.directory))).await?;
+        update_limit_usage(shared);
         let (pools, outside_pools, prefix_pools) = pools(shared);
-        let (warnings, conditions) = conditions::of_node(shared, &self.process);
+        let (warnings, conditions) = conditions::node_conditions(shared, &self.process);
         let config = shared.config.load();
         let radius_attributes = shared.engine.subscribers.attribute_counts().report();
         Ok(StatusReport {
@@ -279,7 +282,7 @@ impl Backend for NodeBackend {
             ride_through_remaining_seconds: holdfast_monitoring::watchers::ride_through::remaining(shared)
                 .map(|time| time.as_secs()),
             ipsec: ipsec::status(shared),
-            fast_path: fast_path::tell(&shared.dataplane, self.process.deposit.as_deref()),
+            fast_path: fast_path::build_status(&shared.dataplane, self.process.deposit.as_deref()),
             tun: TunStatus {
                 name: config.tun.name.clone(),
                 up: self.process.has_tun,
@@ -309,7 +312,7 @@ impl Backend for NodeBackend {
 
     async fn tunnels(&self, after: Option<Target>, limit: usize) -> Result<Page<TunnelInfo>, ApiError> {
         let (shared, shards) = (self.shared.clone(), self.shared.engine.shards.len());
-        let of_table = self.ask(move |table| {
+        let of_table = self.query_table(move |table| {
             let rest = table
                 .tunnels()
                 .filter(|(id, _)| after.is_none_or(|after| Target::Tunnel(*id) > after));
@@ -336,7 +339,7 @@ impl Backend for NodeBackend {
 
     async fn sites(&self) -> Result<Vec<SiteInfo>, ApiError> {
         let (_, elapsed_ms) = self.table_time().await;
-        Ok(sites::tell(&self.shared, elapsed_ms))
+        Ok(sites::list(&self.shared, elapsed_ms))
     }
 
     async fn pseudowires(&self) -> Result<Vec<EthernetInfo>, ApiError> {
@@ -359,14 +362,18 @@ impl Backend for NodeBackend {
         }
         let (shared, user) = (self.shared.clone(), user.map(names::bytes));
         let of_table = match user {
-            None => self.ask(move |table| rows_after(table, after, limit)).await.ok(),
+            None => self
+                .query_table(move |table| rows_after(table, after, limit))
+                .await
+                .ok(),
             Some(_) => None,
         };
         let rows = match of_table {
             Some(rows) => rows,
             None => {
                 self.table_time().await;
-                why::blocking(move || Ok(page_of(listed(&shared, user.as_deref()), after, limit))).await?
+                why::blocking(move || Ok(page_of(list_sessions(&shared, user.as_deref()), after, limit)))
+                    .await?
             }
         };
         let now = self.table_time().await;
@@ -382,7 +389,7 @@ impl Backend for NodeBackend {
         self.update_counters().await;
         match all {
             true => why::export(&self.shared, &self.process, who).await,
-            false => why::tell(&self.shared, &self.process, who, why::meant(who)?).await,
+            false => why::build_report(&self.shared, &self.process, who, why::parse_search_text(who)?).await,
         }
     }
 
@@ -390,7 +397,7 @@ impl Backend for NodeBackend {
         why::holder(&self.shared, &self.process, address, at_unix_s).await
     }
 
-    async fn series(&self, of: Subject, seconds: u64) -> Result<SeriesReport, ApiError> {
+    async fn series(&self, of: SeriesSubject, seconds: u64) -> Result<SeriesReport, ApiError> {
         quality::series(&self.shared, &self.process.quality, of, seconds).await
     }
 
@@ -413,7 +420,7 @@ impl Backend for NodeBackend {
 
     async fn disconnect(&self, id: Target) -> Result<u64, ApiError> {
         let shared = &self.shared;
-        frozen::refuse(shared)?;
+        frozen::refuse_if_frozen(shared)?;
         let missing = || {
             ApiError::new(
                 ErrorCode::NotFound,
@@ -427,24 +434,28 @@ impl Backend for NodeBackend {
             }
             Target::Tunnel(tunnel) => {
                 let sessions = self
-                    .ask(move |table| table.tunnel(tunnel).map(|entry| entry.session_count()))
+                    .query_table(move |table| table.tunnel(tunnel).map(|entry| entry.session_count()))
                     .await?;
                 sessions.ok_or_else(missing)? as u64
             }
         };
-        disconnect::carry_out(shared, id).await?;
+        disconnect::execute(shared, id).await?;
         Ok(sessions)
     }
 
     async fn shutdown(&self, disconnect: bool) -> Result<u64, ApiError> {
         if disconnect {
-            frozen::refuse(&self.shared)?;
+            frozen::refuse_if_frozen(&self.shared)?;
         }
         // A cluster member that keeps its sessions hands over its groups, and accepts new calls until then.
         if disconnect || self.shared.members.is_none() {
             self.shared.engine.gate.closing.store(true, Relaxed);
         }
-        let why = if disconnect { Stop::Disconnect } else { Stop::Keep };
+        let why = if disconnect {
+            StopReason::Disconnect
+        } else {
+            StopReason::Keep
+        };
         let told = self.stop.send(why).await;
         told.map_err(|_| ApiError::new(ErrorCode::Unavailable, "the node is already stopping"))?;
         Ok(self.shared.directory.sessions() as u64)
@@ -454,8 +465,8 @@ impl Backend for NodeBackend {
         self.reload_on_request().await
     }
 
-    async fn cluster(&self, order: ClusterOrder) -> Result<ClusterStatus, ApiError> {
-        commands::carry_out(&self.shared, &self.process, order).await
+    async fn cluster(&self, order: ClusterOperation) -> Result<ClusterStatus, ApiError> {
+        commands::execute(&self.shared, &self.process, order).await
     }
 
     async fn clear_shared_network(&self, network: ipnet::Ipv4Net) -> Result<(), ApiError> {
@@ -493,12 +504,12 @@ impl Backend for NodeBackend {
             }
             Fault::ActorPanic(Target::Tunnel(tunnel)) => {
                 shared.directory.tunnel(tunnel).ok_or_else(missing)?;
-                let order = TunnelOrder::InjectPanic;
+                let order = TunnelCommand::InjectPanic;
                 shared.engine.order_tunnel(tunnel, order);
             }
             Fault::ActorPanic(Target::Session(tunnel, session)) => {
                 shared.directory.session(tunnel, session).ok_or_else(missing)?;
-                let order = SessionOrder::InjectPanic;
+                let order = SessionCommand::InjectPanic;
                 shared.engine.order_session((tunnel, session), order);
             }
         }

@@ -3,32 +3,32 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use holdfast_control::actors::context::Shared;
+use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_lns::tunnel::CallRefusal;
-use holdfast_monitoring::http::Pages;
+use holdfast_monitoring::http::MonitoringSource;
 use holdfast_monitoring::watchers::frozen;
-use holdfast_monitoring::watchers::readiness::Hindrance;
+use holdfast_monitoring::watchers::readiness::ServiceProblem;
 use tokio::time::{Instant, timeout};
 
-use super::backend::Process;
+use super::backend::ProcessState;
 use super::prometheus;
 
 /// The table's thread normally replies within milliseconds. If it takes longer than this, the node is not
 /// ready. Health probes usually time out after one second.
-const SERVING: Duration = Duration::from_millis(700);
+const TABLE_REPLY_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// Answers the liveness, readiness and metrics requests for this node.
 #[derive(Debug)]
-pub struct Watched {
-    shared: Arc<Shared>,
-    process: Arc<Process>,
+pub struct NodeHealth {
+    shared: Arc<NodeHandles>,
+    process: Arc<ProcessState>,
     /// Since when the table's thread has not answered.
     hangs_since: Mutex<Option<Instant>>,
 }
 
-impl Watched {
-    pub fn new(shared: Arc<Shared>, process: Arc<Process>) -> Self {
+impl NodeHealth {
+    pub fn new(shared: Arc<NodeHandles>, process: Arc<ProcessState>) -> Self {
         Self {
             shared,
             process,
@@ -38,28 +38,29 @@ impl Watched {
 
     /// Returns for how long the table's thread has been unresponsive, or `None` if it responds.
     async fn table_hangs(&self) -> Option<Duration> {
-        let asked = timeout(SERVING, self.shared.table.peek(|_| ())).await;
+        let asked = timeout(TABLE_REPLY_TIMEOUT, self.shared.table.peek(|_| ())).await;
         let mut since = self.hangs_since.lock().unwrap_or_else(PoisonError::into_inner);
         *since = match asked {
             Ok(Some(())) => None,
-            _ => since.or_else(|| Instant::now().checked_sub(SERVING)),
+            _ => since.or_else(|| Instant::now().checked_sub(TABLE_REPLY_TIMEOUT)),
         };
         since.map(|since| since.elapsed())
     }
 
     /// Returns the name of a stalled thread and the duration of the stall, if there is one.
-    fn late_thread(&self) -> Option<(String, Duration)> {
+    fn stalled_thread(&self) -> Option<(String, Duration)> {
         self.process.pulses.late(clock::since_boot())
     }
 
     /// Returns the reasons why this node accepts no calls although its table is working.
-    fn refuses(&self) -> Vec<String> {
+    fn unready_reasons(&self) -> Vec<String> {
         let (shared, node) = (&self.shared, self.shared.config.load().node.id);
         let published = shared.table.published();
         let members = shared.members.as_ref();
         if members.is_some_and(|members| members.is_witness(node)) {
             // A witness serves no subscribers, so it is ready if it can vote.
-            let votes = |one: &Hindrance| matches!(one, Hindrance::Isolated | Hindrance::NoQuorum);
+            let votes =
+                |one: &ServiceProblem| matches!(one, ServiceProblem::Isolated | ServiceProblem::NoQuorum);
             let hindrances = self.process.hindrances(shared).into_iter().filter(votes);
             return hindrances.map(|one| one.text()).collect();
         }
@@ -87,15 +88,15 @@ impl Watched {
             .map(refusal)
             .chain(own)
             .map(str::to_owned)
-            .chain(hindrances.iter().map(Hindrance::text))
+            .chain(hindrances.iter().map(ServiceProblem::text))
             .collect()
     }
 }
 
-impl Pages for Watched {
+impl MonitoringSource for NodeHealth {
     async fn unwell(&self) -> Vec<String> {
         let thread = self.process.pulses.dead(clock::since_boot());
-        thread.map(late).into_iter().collect()
+        thread.map(stalled_thread_message).into_iter().collect()
     }
 
     async fn unready(&self) -> Vec<String> {
@@ -103,19 +104,19 @@ impl Pages for Watched {
             return vec![frozen::text(failure)];
         }
         match self.table_hangs().await {
-            Some(hangs) => vec![hanging(hangs)],
+            Some(hangs) => vec![hung_table_message(hangs)],
             None => self
-                .late_thread()
-                .map(late)
+                .stalled_thread()
+                .map(stalled_thread_message)
                 .into_iter()
-                .chain(self.refuses())
+                .chain(self.unready_reasons())
                 .collect(),
         }
     }
 
     async fn metrics(&self) -> String {
         let is_ready = self.unready().await.is_empty();
-        prometheus::text(&self.shared, &self.process, is_ready).await
+        prometheus::render(&self.shared, &self.process, is_ready).await
     }
 }
 
@@ -136,14 +137,14 @@ const fn refusal(why: CallRefusal) -> &'static str {
     }
 }
 
-fn late((thread, silent): (String, Duration)) -> String {
+fn stalled_thread_message((thread, silent): (String, Duration)) -> String {
     let seconds = silent.as_secs_f32();
     format!(
         "thread {thread} has not run for {seconds:.1} s: check the host for CPU starvation or a stalled disk"
     )
 }
 
-fn hanging(hangs: Duration) -> String {
+fn hung_table_message(hangs: Duration) -> String {
     let seconds = hangs.as_secs_f32();
     format!("the session table has not responded for {seconds:.1} s: check for a stalled disk")
 }

@@ -1,4 +1,5 @@
-//! Opens the sockets for L2TPv3 over IP protocol 115, and reports when the configuration needs them but they are not open.
+//! Opens the sockets for L2TPv3 over IP protocol 115, and reports when the configuration needs them but they
+//! are not open.
 
 use std::io;
 
@@ -9,7 +10,7 @@ const LOG_TARGET: &str = "holdfast::operator::over_ip";
 
 /// The result of opening the raw sockets at start-up.
 #[derive(Debug)]
-pub enum OverIp {
+pub enum IpTransportState {
     /// The configuration did not need the sockets.
     Unused,
     /// The sockets are open for all shards.
@@ -18,7 +19,7 @@ pub enum OverIp {
     Failed(io::Error),
 }
 
-impl OverIp {
+impl IpTransportState {
     /// Opens the sockets if the configuration needs them. A failure does not stop the node, because L2TP over
     /// UDP works without them.
     pub fn open(config: &Config, sockets: &mut SocketGroup) -> Self {

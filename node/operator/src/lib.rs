@@ -33,9 +33,9 @@ use std::sync::Arc;
 
 use holdfast_config::Config;
 
-pub use backend::{NodeBackend, Process};
-pub use health::Watched;
-pub use l2tpv3_over_ip::OverIp;
+pub use backend::{NodeBackend, ProcessState};
+pub use health::NodeHealth;
+pub use l2tpv3_over_ip::IpTransportState;
 
 /// Where the configuration came from, so that it can be read again.
 #[derive(Clone)]
@@ -54,7 +54,7 @@ impl std::fmt::Debug for ConfigSource {
 
 /// Why a node stops, and what happens to its sessions.
 #[derive(Debug)]
-pub enum Stop {
+pub enum StopReason {
     /// Keep the sessions for the next start.
     Keep,
     /// Disconnect all sessions cleanly first.

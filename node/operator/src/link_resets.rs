@@ -9,10 +9,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_control::actors::context::Shared;
+use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::Dataplane;
-use holdfast_io::xdp::{Carriers, Expected, FastPath};
-use holdfast_management::api::{ApiError, ClusterOrder, ErrorCode};
+use holdfast_io::xdp::{ConfiguredAddresses, FastPath, LinkSnapshot};
+use holdfast_management::api::{ApiError, ClusterOperation, ErrorCode};
 use holdfast_runtime::members::Members;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
@@ -22,38 +22,38 @@ use super::cluster::{membership, rolling_restart};
 
 const LOG_TARGET: &str = "holdfast::operator::link_resets";
 
-const POLL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long to wait for the link's carrier to return. It is less than the 31 seconds after which a LAC gives
 /// up a standalone node's tunnel.
 const CARRIER_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long LACP and the routes may take after the carrier is back.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the routers get to move the traffic to other members.
-const CONVERGENCE: Duration = Duration::from_secs(2);
+const CONVERGENCE_DELAY: Duration = Duration::from_secs(2);
 /// The time between two requests for the restart lock, and between two renewals.
-const ASK_INTERVAL: Duration = Duration::from_secs(1);
+const LOCK_REQUEST_INTERVAL: Duration = Duration::from_secs(1);
 /// The leader delays its requests so that the other members go first, because its own link reset requires a
 /// change of leader.
 const LEADER_DELAY: Duration = Duration::from_secs(4);
 /// The restart lock is renewed for at most this long, so that a member that stays unhealthy does not block
 /// restarts.
-const TURN_MAX: Duration = Duration::from_secs(120);
+const LOCK_HOLD_MAX: Duration = Duration::from_secs(120);
 /// The delay after an attempt that had to be abandoned.
-const RETRY: Duration = Duration::from_secs(30);
+const RETRY_DELAY: Duration = Duration::from_secs(30);
 
-/// Attaches the program to NICs that come into use while the node runs. Runs until its task is aborted. `withdraw(true)` keeps the
-/// node's routes withdrawn until `withdraw(false)`.
-pub async fn schedule(shared: Arc<Shared>, withdraw: impl Fn(bool)) {
+/// Attaches the program to NICs that come into use while the node runs. Runs until its task is aborted.
+/// `withdraw(true)` keeps the node's routes withdrawn until `withdraw(false)`.
+pub async fn schedule(shared: Arc<NodeHandles>, withdraw: impl Fn(bool)) {
     let Some(fast) = shared.dataplane.fast() else {
         return;
     };
     let mut config = shared.config.load_full();
     loop {
-        sleep(POLL).await;
+        sleep(POLL_INTERVAL).await;
         let is_requested = fast.take_retry_request();
         let before = std::mem::replace(&mut config, shared.config.load_full());
         if is_requested || !Arc::ptr_eq(&before, &config) {
-            let expected = Expected::of(&config);
+            let expected = ConfiguredAddresses::of(&config);
             let apply = if is_requested {
                 FastPath::retry
             } else {
@@ -67,9 +67,9 @@ pub async fn schedule(shared: Arc<Shared>, withdraw: impl Fn(bool)) {
         match shared
             .members
             .as_deref()
-            .filter(|members| has_stand_in(&shared, members))
+            .filter(|members| has_other_serving_member(&shared, members))
         {
-            Some(members) => try_turn(&shared, members, fast, &withdraw).await,
+            Some(members) => try_attach_under_lock(&shared, members, fast, &withdraw).await,
             None if is_requested || shared.directory.sessions() == 0 => attach(&shared.dataplane, log).await,
             None => fast.explain_pending(
                 "no other node can take over, so this waits until no subscriber is online or until you run \
@@ -108,17 +108,17 @@ pub async fn attach(dataplane: &Dataplane, say: impl Fn(String)) {
     let is_open = |name: &String| fast.standing().cards.contains(name);
     while !carriers.reset.iter().all(is_open) && Instant::now() < until {
         fast.wake();
-        sleep(POLL).await;
+        sleep(POLL_INTERVAL).await;
     }
     tracing::info!(target: LOG_TARGET, "fast path: the link of {names} is up");
 }
 
 /// Returns the interfaces that are still without a carrier.
-async fn wait_for_carrier(carriers: &Arc<Carriers>) -> Vec<String> {
+async fn wait_for_carrier(carriers: &Arc<LinkSnapshot>) -> Vec<String> {
     let until = Instant::now() + CARRIER_TIMEOUT;
     loop {
         // Sleep first, because a bond and its VLANs lose their carrier slightly later than the bond's NICs.
-        sleep(POLL).await;
+        sleep(POLL_INTERVAL).await;
         let carriers = carriers.clone();
         let missing = spawn_blocking(move || carriers.missing())
             .await
@@ -130,7 +130,7 @@ async fn wait_for_carrier(carriers: &Arc<Carriers>) -> Vec<String> {
 }
 
 /// Whether the cluster has another member that serves subscribers, even if that member is down at the moment.
-fn has_stand_in(shared: &Shared, members: &Members) -> bool {
+fn has_other_serving_member(shared: &NodeHandles, members: &Members) -> bool {
     let (me, group) = (shared.config.load().node.id, members.group());
     group
         .voters
@@ -139,29 +139,34 @@ fn has_stand_in(shared: &Shared, members: &Members) -> bool {
 }
 
 /// Requests the restart lock once, and attaches the XDP program if the lock is granted.
-async fn try_turn(shared: &Shared, members: &Members, fast: &FastPath, withdraw: &impl Fn(bool)) {
+async fn try_attach_under_lock(
+    shared: &NodeHandles,
+    members: &Members,
+    fast: &FastPath,
+    withdraw: &impl Fn(bool),
+) {
     let explain =
         |error: &ApiError| fast.explain_pending(format!("this node waits for its turn: {}", error.message));
     let leads = || shared.table.published().status().leader_id == shared.config.load().node.id;
     if leads() {
         sleep(LEADER_DELAY).await;
     }
-    if let Err(error) = ask_for_turn(shared, members).await {
+    if let Err(error) = request_restart_lock(shared, members).await {
         explain(&error);
-        return sleep(ASK_INTERVAL).await;
+        return sleep(LOCK_REQUEST_INTERVAL).await;
     }
     if leads() {
         // The next leader has no record of this lock, so this node must request it again.
-        membership::hand_over(shared).await;
+        membership::transfer_leadership(shared).await;
         return;
     }
     fast.explain_pending("this node is handing over its work first".to_owned());
     let renewals = async {
-        let _ = timeout(TURN_MAX, renew_turn(shared, members)).await;
+        let _ = timeout(LOCK_HOLD_MAX, renew_restart_lock(shared, members)).await;
         std::future::pending().await
     };
     let used = tokio::select! {
-        used = use_turn(shared, members, withdraw) => used,
+        used = drain_and_attach(shared, members, withdraw) => used,
         never = renewals => never,
     };
     if let Err(error) = used {
@@ -171,40 +176,44 @@ async fn try_turn(shared: &Shared, members: &Members, fast: &FastPath, withdraw:
             error.message
         );
         explain(&error);
-        sleep(RETRY).await;
+        sleep(RETRY_DELAY).await;
     }
 }
 
 /// Requests the restart lock, but only if another node is healthy. In a cluster of two, the leader always
 /// grants the lock because a restart cannot wait for a better time. A link reset can wait.
-async fn ask_for_turn(shared: &Shared, members: &Members) -> Result<(), ApiError> {
+async fn request_restart_lock(shared: &NodeHandles, members: &Members) -> Result<(), ApiError> {
     if !members.has_healthy_stand_in(shared.config.load().node.id) {
         return Err(ApiError::new(
             ErrorCode::NotYet,
             "no other node can serve subscribers at the moment",
         ));
     }
-    rolling_restart::ask_leader(shared, members).await
+    rolling_restart::acquire_lock_from_leader(shared, members).await
 }
 
-async fn renew_turn(shared: &Shared, members: &Members) {
+async fn renew_restart_lock(shared: &NodeHandles, members: &Members) {
     loop {
-        sleep(ASK_INTERVAL).await;
+        sleep(LOCK_REQUEST_INTERVAL).await;
         // Errors can be ignored: the leader keeps the lock reserved while this node is unreachable.
-        let _ = rolling_restart::ask_leader(shared, members).await;
+        let _ = rolling_restart::acquire_lock_from_leader(shared, members).await;
     }
 }
 
 /// Drains this node, attaches the XDP program, and takes the groups back. A member that was already drained
 /// stays drained.
-async fn use_turn(shared: &Shared, members: &Members, withdraw: &impl Fn(bool)) -> Result<(), ApiError> {
+async fn drain_and_attach(
+    shared: &NodeHandles,
+    members: &Members,
+    withdraw: &impl Fn(bool),
+) -> Result<(), ApiError> {
     let had_groups = owns_groups(shared);
     if had_groups {
         // Record this on disk, in case the process exits before it has taken its share back.
         rolling_restart::expect_share(&shared.config.load().node.data_dir);
     }
     members.set_resetting_links(true);
-    let stepped_aside = step_aside(shared, members, withdraw).await;
+    let stepped_aside = drain_and_withdraw(shared, members, withdraw).await;
     if stepped_aside.is_ok() {
         attach(&shared.dataplane, log).await;
     }
@@ -216,11 +225,15 @@ async fn use_turn(shared: &Shared, members: &Members, withdraw: &impl Fn(bool)) 
     stepped_aside
 }
 
-async fn step_aside(shared: &Shared, members: &Members, withdraw: &impl Fn(bool)) -> Result<(), ApiError> {
+async fn drain_and_withdraw(
+    shared: &NodeHandles,
+    members: &Members,
+    withdraw: &impl Fn(bool),
+) -> Result<(), ApiError> {
     let node = shared.config.load().node.id;
     // Draining a node that is empty because it was sick would keep it empty after it has recovered.
     let groups = match owns_groups(shared) {
-        true => move_groups(shared, members, ClusterOrder::Drain { node }).await?,
+        true => move_groups(shared, members, ClusterOperation::Drain { node }).await?,
         false => 0,
     };
     tracing::info!(
@@ -229,9 +242,9 @@ async fn step_aside(shared: &Shared, members: &Members, withdraw: &impl Fn(bool)
         "fast path: handed over the tunnel groups; withdrawing the routes for a link reset"
     );
     withdraw(true);
-    sleep(CONVERGENCE).await;
+    sleep(CONVERGENCE_DELAY).await;
     // The leader may have changed, or another member may have failed.
-    ask_for_turn(shared, members).await?;
+    request_restart_lock(shared, members).await?;
     match owns_groups(shared) {
         true => Err(ApiError::new(
             ErrorCode::NotYet,
@@ -241,7 +254,7 @@ async fn step_aside(shared: &Shared, members: &Members, withdraw: &impl Fn(bool)
     }
 }
 
-fn owns_groups(shared: &Shared) -> bool {
+fn owns_groups(shared: &NodeHandles) -> bool {
     shared.table.published().own_groups().next().is_some()
 }
 

@@ -9,35 +9,35 @@ use std::sync::PoisonError;
 use holdfast_aaa::radius::client::{Health, ServerState};
 use holdfast_cluster::Table;
 use holdfast_cluster::records::TunnelState;
-use holdfast_control::actors::context::Shared;
+use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_management::api::{PoolStatus, PrefixPoolStatus};
 use holdfast_monitoring::http::exposition::Exposition;
 use holdfast_monitoring::watchers::fitness;
-use holdfast_monitoring::watchers::readiness::Hindrance;
+use holdfast_monitoring::watchers::readiness::ServiceProblem;
 use holdfast_protocol::TunnelId;
 use holdfast_runtime::members::config_consistency::Difference;
-use holdfast_runtime::members::fitness::Lack;
+use holdfast_runtime::members::fitness::Deficiency;
 use holdfast_runtime::peers::credentials;
 use holdfast_telemetry::metrics::LimitRow;
 
-use super::backend::{Process, note_current};
+use super::backend::{ProcessState, update_limit_usage};
 use super::cluster::frozen;
 use super::queries::counters;
 use crate::recovery::{hold_down, promotion};
 
 /// Renders all metrics of this node in the Prometheus text format.
-pub async fn text(shared: &Shared, process: &Process, is_ready: bool) -> String {
+pub async fn render(shared: &NodeHandles, process: &ProcessState, is_ready: bool) -> String {
     let mut out = Exposition::default();
-    of_process(&mut out, shared, process);
+    process_metrics(&mut out, shared, process);
     out.gauge(
         "ready",
         "1 if this node is ready to accept calls.",
         &[],
         u8::from(is_ready),
     );
-    hindrances(&mut out, &process.hindrances(shared));
-    lacks(&mut out, shared);
+    hindered_metrics(&mut out, &process.hindrances(shared));
+    lacking_metrics(&mut out, shared);
     table(&mut out, shared);
     process.finalization.metrics(&mut out, shared);
     members(&mut out, shared);
@@ -45,10 +45,10 @@ pub async fn text(shared: &Shared, process: &Process, is_ready: bool) -> String 
     let load = shared.table.peek(move |table| {
         let lacs = common.config.load();
         let names = lacs.lacs.iter().map(|lac| lac.name.clone());
-        Load::of(table, names, |tunnel| common.table.published().owns(tunnel))
+        LacLoad::from_table(table, names, |tunnel| common.table.published().owns(tunnel))
     });
     let load = frozen::unless_hung(process, load).await.flatten();
-    for (lac, load) in load.unwrap_or_else(|| Load::without_table(shared)) {
+    for (lac, load) in load.unwrap_or_else(|| LacLoad::from_directory(shared)) {
         let labels = [("lac", lac.as_str())];
         out.gauge("tunnels", "Tunnels that this node owns.", &labels, load.tunnels);
         out.gauge(
@@ -66,7 +66,7 @@ pub async fn text(shared: &Shared, process: &Process, is_ready: bool) -> String 
     for server in shared.radius.servers() {
         radius(&mut out, &server);
     }
-    note_current(shared);
+    update_limit_usage(shared);
     shared
         .metrics
         .limits()
@@ -79,7 +79,7 @@ pub async fn text(shared: &Shared, process: &Process, is_ready: bool) -> String 
     out.text()
 }
 
-fn aggregates(out: &mut Exposition, shared: &Shared) {
+fn aggregates(out: &mut Exposition, shared: &NodeHandles) {
     for aggregate in shared.directory.aggregates().status(|_| true) {
         for (direction, side) in [("down", aggregate.down), ("up", aggregate.up)] {
             let labels = [("aggregate", aggregate.name.as_str()), ("direction", direction)];
@@ -105,7 +105,7 @@ fn aggregates(out: &mut Exposition, shared: &Shared) {
     }
 }
 
-fn of_process(out: &mut Exposition, shared: &Shared, process: &Process) {
+fn process_metrics(out: &mut Exposition, shared: &NodeHandles, process: &ProcessState) {
     let config = shared.config.load();
     let (node, id) = (config.node.name.as_str(), config.node.id.to_string());
     let labels = [
@@ -129,8 +129,8 @@ fn of_process(out: &mut Exposition, shared: &Shared, process: &Process) {
     );
     if let Some(cluster) = &config.cluster {
         let node = config.node.id;
-        let ends = credentials::ends_soon(cluster, node).is_some()
-            || !credentials::examine(cluster, node).is_empty();
+        let ends = credentials::expiry_warning(cluster, node).is_some()
+            || !credentials::validate(cluster, node).is_empty();
         out.gauge(
             "certificate_ends_soon",
             "1 if the node's certificate expires within a month or is unusable.",
@@ -165,23 +165,23 @@ const REASONS: [&str; 9] = [
     "unfit",
 ];
 
-const fn reason(one: &Hindrance) -> &'static str {
+const fn reason(one: &ServiceProblem) -> &'static str {
     match one {
-        Hindrance::Isolated => REASONS[0],
-        Hindrance::NoQuorum => REASONS[1],
-        Hindrance::NoWayToLacs => REASONS[2],
-        Hindrance::NoWayToCore => REASONS[3],
-        Hindrance::NotAnnounced(_) => REASONS[4],
-        Hindrance::Stalling => REASONS[5],
-        Hindrance::Hung => REASONS[6],
-        Hindrance::Frozen(_) => REASONS[7],
-        Hindrance::Unfit(_) => REASONS[8],
+        ServiceProblem::Isolated => REASONS[0],
+        ServiceProblem::NoQuorum => REASONS[1],
+        ServiceProblem::NoWayToLacs => REASONS[2],
+        ServiceProblem::NoWayToCore => REASONS[3],
+        ServiceProblem::NotAnnounced(_) => REASONS[4],
+        ServiceProblem::Stalling => REASONS[5],
+        ServiceProblem::Hung => REASONS[6],
+        ServiceProblem::Frozen(_) => REASONS[7],
+        ServiceProblem::Unfit(_) => REASONS[8],
     }
 }
 
 /// Exports a series for every reason, even if it is 0, so that an alert can refer to it before it first
 /// occurs.
-fn hindrances(out: &mut Exposition, present: &[Hindrance]) {
+fn hindered_metrics(out: &mut Exposition, present: &[ServiceProblem]) {
     for name in REASONS {
         let value = u8::from(present.iter().any(|one| reason(one) == name));
         let help = "1 while this condition impairs the node's service; /ready gives the remedy.";
@@ -189,16 +189,16 @@ fn hindrances(out: &mut Exposition, present: &[Hindrance]) {
     }
 }
 
-fn lacks(out: &mut Exposition, shared: &Shared) {
+fn lacking_metrics(out: &mut Exposition, shared: &NodeHandles) {
     let lacks = fitness::lacks(shared, shared.config.load().node.id);
-    for code in Lack::CODES {
+    for code in Deficiency::CODES {
         let value = u8::from(lacks.iter().any(|lack| lack.code() == code));
         let help = "1 while this node lacks a filter, RADIUS servers or their replies.";
         out.gauge("lacking", help, &[("reason", code.name())], value);
     }
 }
 
-fn table(out: &mut Exposition, shared: &Shared) {
+fn table(out: &mut Exposition, shared: &NodeHandles) {
     let published = shared.table.published();
     let status = published.status();
     frozen::metrics(out, status.failure.as_ref());
@@ -259,7 +259,7 @@ fn table(out: &mut Exposition, shared: &Shared) {
     );
 }
 
-fn members(out: &mut Exposition, shared: &Shared) {
+fn members(out: &mut Exposition, shared: &NodeHandles) {
     let Some(members) = &shared.members else { return };
     let config = shared.config.load();
     for member in &config.members {
@@ -326,15 +326,15 @@ fn members(out: &mut Exposition, shared: &Shared) {
 
 /// The tunnels and sessions of one LAC profile on this node.
 #[derive(Debug, Default)]
-struct Load {
+struct LacLoad {
     tunnels: u64,
     sessions: u64,
 }
 
-impl Load {
+impl LacLoad {
     /// Counts from the directory when the table does not respond. Otherwise a frozen cluster would seem to
     /// have lost all its sessions.
-    fn without_table(shared: &Shared) -> BTreeMap<String, Self> {
+    fn from_directory(shared: &NodeHandles) -> BTreeMap<String, Self> {
         let mut all: BTreeMap<String, Self> = BTreeMap::new();
         for (id, facts, sessions) in frozen::tunnels(shared) {
             if facts.state != TunnelState::Closed && shared.table.published().owns(id) {
@@ -348,7 +348,7 @@ impl Load {
 
     /// Counts tunnels and sessions by LAC profile. Profiles without tunnels are included, so that monitoring
     /// sees them drop to zero. The cost is constant per tunnel, regardless of its sessions.
-    fn of(
+    fn from_table(
         table: &Table,
         names: impl Iterator<Item = String>,
         is_own: impl Fn(TunnelId) -> bool,
@@ -370,7 +370,7 @@ impl Load {
     }
 }
 
-fn pools(out: &mut Exposition, shared: &Shared) {
+fn pools(out: &mut Exposition, shared: &NodeHandles) {
     let now = clock::since_boot();
     let pools = shared.engine.subscribers.pools.lock();
     let pools = pools.unwrap_or_else(PoisonError::into_inner).status(now);
@@ -382,7 +382,7 @@ fn pools(out: &mut Exposition, shared: &Shared) {
 
 /// Exports a series for every configured pseudowire, so that an alert can refer to one that has never been
 /// up.
-fn pseudowires(out: &mut Exposition, shared: &Shared, process: &Process) {
+fn pseudowires(out: &mut Exposition, shared: &NodeHandles, process: &ProcessState) {
     for wire in super::queries::pseudowires::all(shared, &process.checkpoint, 0) {
         let name = ("pseudowire", wire.name.as_str());
         out.gauge(
@@ -428,10 +428,10 @@ fn pseudowires(out: &mut Exposition, shared: &Shared, process: &Process) {
     }
 }
 
-fn sites(out: &mut Exposition, shared: &Shared) {
-    for site in super::queries::sites::tell(shared, 0) {
+fn sites(out: &mut Exposition, shared: &NodeHandles) {
+    for site in super::queries::sites::list(shared, 0) {
         let help = "1 while the site-to-site session is up, regardless of which end dialled.";
-        let is_reached = super::queries::sites::is_reached(&site);
+        let is_reached = super::queries::sites::is_connected(&site);
         out.gauge(
             "site_up",
             help,

@@ -1,8 +1,9 @@
-//! Turns one node into a cluster of its own after the quorum is lost: `holdfast cluster recover` for a stopped node,
-//! and [`promotion`] for a running one.
+//! Turns one node into a cluster of its own after the quorum is lost: `holdfast cluster recover` for a
+//! stopped node, and [`promotion`] for a running one.
 //!
-//! [`member_check`] checks that the other members are gone. Because that check cannot see through a partition, [`hold_down`]
-//! protects the addresses that they may still forward, and [`obsolete`] keeps them out of service when they return.
+//! [`member_check`] checks that the other members are gone. Because that check cannot see through a
+//! partition, [`hold_down`] protects the addresses that they may still forward, and [`obsolete`] keeps them
+//! out of service when they return.
 
 pub mod hold_down;
 pub mod last_activity;
@@ -21,13 +22,13 @@ use holdfast_config::Config;
 use holdfast_io::clock;
 
 /// The names of the session table's files begin with one of these.
-const TABLE_FILES: [&str; 2] = ["segment-", "snapshot-"];
+const TABLE_FILE_PREFIXES: [&str; 2] = ["segment-", "snapshot-"];
 
 /// Makes the node the only member of its cluster, and returns the new generation.
 ///
 /// # Errors
 /// The data directory cannot be written.
-pub fn begin_alone(config: &Config, survivor: Survivor<DiskLog>) -> Result<u64, String> {
+pub fn become_only_member(config: &Config, survivor: Survivor<DiskLog>) -> Result<u64, String> {
     // Store the hold-down first, so that a crash cannot leave a recovered node without it.
     if survivor.members().all().len() > 1 {
         hold_down::begin(config, survivor.table()).map_err(|error| error.to_string())?;
@@ -64,7 +65,7 @@ fn save_table(data_dir: &Path, save: impl Fn(&Path, &Path) -> io::Result<()>) ->
     for entry in fs::read_dir(data_dir)? {
         let name = entry?.file_name();
         let text = name.to_string_lossy();
-        if TABLE_FILES.iter().any(|prefix| text.starts_with(prefix)) {
+        if TABLE_FILE_PREFIXES.iter().any(|prefix| text.starts_with(prefix)) {
             save(&data_dir.join(&name), &backup.join(&name))?;
         }
     }
@@ -96,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_lowest_id_has_precedence_whatever_the_random_part_is() {
+    fn lowest_node_id_has_precedence_regardless_of_random_part() {
         let members = Members {
             voters: NodeId::each([4, 70_000, u64::MAX]),
             ..Members::default()

@@ -4,16 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_io::process::service_manager;
-use holdfast_monitoring::http::Pages;
+use holdfast_monitoring::http::MonitoringSource;
 
-use super::health::Watched;
+use super::health::NodeHealth;
 
 /// How often the health is checked. This is several times within any reasonable watchdog timeout.
-const LOOK: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Reports the node's health to the service manager. Never returns, so spawn it as a task.
-pub async fn keep(watched: Arc<Watched>) {
-    let is_watched = service_manager::watchdog().is_some();
+pub async fn report_periodically(watched: Arc<NodeHealth>) {
+    let is_watched = service_manager::watchdog_timeout().is_some();
     let mut said = String::new();
     loop {
         let reasons = watched.unready().await;
@@ -22,12 +22,12 @@ pub async fn keep(watched: Arc<Watched>) {
             Some(reason) => reason,
         };
         if *text != said {
-            service_manager::status(text);
+            service_manager::notify_status(text);
             text.clone_into(&mut said);
         }
         if is_watched && watched.unwell().await.is_empty() {
-            service_manager::alive();
+            service_manager::notify_watchdog();
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

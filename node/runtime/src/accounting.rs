@@ -21,16 +21,16 @@ pub mod shutdown;
 mod stops;
 mod table_queries;
 
-pub use client::{Courier, Delivery, Outcome};
-pub use counter_checkpoint::Checkpoint;
-pub use routing::Routed;
-pub use servers::{Servers, interim_interval_s};
+pub use client::{AccountingClient, Delivery, Outcome};
+pub use counter_checkpoint::CounterCheckpoint;
+pub use routing::RoutingClient;
+pub use servers::{DirectClient, interim_interval_s};
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_aaa::accounting::sender::{Command, Notice};
-use holdfast_aaa::accounting::{Closing, Key, Sender, server_group};
+use holdfast_aaa::accounting::sender::{Command, IgnoredRecordWarning};
+use holdfast_aaa::accounting::{RequestKey, Sender, StopFinalizer, server_group};
 use holdfast_cluster::Epoch;
 use holdfast_cluster::commands::{Acknowledge, ExtendedCommand};
 use holdfast_cluster::limits::outbox_max;
@@ -45,40 +45,40 @@ use holdfast_telemetry::throttled;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 
-use self::table_queries::{Due, Page};
+use self::table_queries::{DueInterim, OutboxPage};
 use crate::members::topics::Topic;
-use crate::table::{Common, ReplyTo};
+use crate::table::{ReplyTo, RuntimeHandles};
 use crate::traffic::Totals;
 
 const LOG_TARGET: &str = "holdfast::accounting";
 
 /// How often the task polls for events without a notification: due Interim-Updates and changes of group
 /// ownership.
-const TURN: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The minimum interval between reads of the outbox, so that new records are batched.
-const LOOK: Duration = Duration::from_millis(20);
+const MIN_READ_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How long to wait for the result of a proposal.
-const VERDICT_PATIENCE: Duration = Duration::from_secs(2);
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Maximum `Finalize` commands in flight. They have priority over the commands of calls, and must not starve
 /// those.
 const FINALIZING_MAX: usize = 2;
 
 /// The result of a background job of the delivery task.
-enum Done {
-    Sent(Key, Outcome),
+enum JobResult {
+    Sent(RequestKey, Outcome),
     Acknowledged(Vec<u64>, bool),
     /// The members were asked for the counters of these Stops; `false` if too few answered.
     Gathered(Vec<u64>, bool),
-    Finalized(Vec<(u64, Told)>),
-    /// See [`Checkpoint::interim_totals`].
-    Counted(Vec<Due>, Option<Vec<Totals>>),
+    Finalized(Vec<(u64, FinalizeResult)>),
+    /// See [`CounterCheckpoint::interim_totals`].
+    Counted(Vec<DueInterim>, Option<Vec<Totals>>),
 }
 
 /// The state of a Stop record in the table after its final counters were proposed.
-enum Told {
+enum FinalizeResult {
     Final(Arc<Owed>),
     /// The counters were not stored.
     Nothing,
@@ -87,11 +87,11 @@ enum Told {
 
 /// The state of the task that delivers accounting records.
 struct DeliveryTask {
-    common: Common,
-    checkpoint: Arc<Checkpoint>,
-    courier: Arc<dyn Courier>,
+    common: RuntimeHandles,
+    checkpoint: Arc<CounterCheckpoint>,
+    courier: Arc<dyn AccountingClient>,
     sender: Sender,
-    closing: Closing,
+    closing: StopFinalizer,
     /// See [`FINALIZING_MAX`].
     finalizing: usize,
     /// Whether a batch of Interim-Updates is waiting for its counters. Only one batch runs at a time, to keep
@@ -113,11 +113,15 @@ struct DeliveryTask {
     begun: watch::Sender<bool>,
     dropped: Option<u64>,
     silent: Vec<String>,
-    work: JoinSet<Done>,
+    work: JoinSet<JobResult>,
 }
 
 /// Delivers accounting records until the node stops.
-pub async fn keep(common: Common, checkpoint: Arc<Checkpoint>, courier: Arc<dyn Courier>) {
+pub async fn deliver_records(
+    common: RuntimeHandles,
+    checkpoint: Arc<CounterCheckpoint>,
+    courier: Arc<dyn AccountingClient>,
+) {
     if let Some(members) = &common.members {
         members.topics().listen(
             Topic::LastHeard,
@@ -129,7 +133,7 @@ pub async fn keep(common: Common, checkpoint: Arc<Checkpoint>, courier: Arc<dyn 
         checkpoint,
         courier,
         sender: Sender::default(),
-        closing: Closing::default(),
+        closing: StopFinalizer::default(),
         finalizing: 0,
         is_counting: false,
         cursor: 0,
@@ -144,8 +148,8 @@ pub async fn keep(common: Common, checkpoint: Arc<Checkpoint>, courier: Arc<dyn 
         work: JoinSet::new(),
     };
     loop {
-        task.turn().await;
-        let wait = task.patience();
+        task.run_once().await;
+        let wait = task.sleep_duration();
         tokio::select! {
             () = common.table.published().accounting.news() => task.has_news = true,
             Some(done) = task.work.join_next() => match done {
@@ -166,9 +170,14 @@ pub async fn keep(common: Common, checkpoint: Arc<Checkpoint>, courier: Arc<dyn 
 }
 
 impl DeliveryTask {
-    fn patience(&self) -> Duration {
+    fn sleep_duration(&self) -> Duration {
         let now = clock::since_boot();
-        let look = self.looked_at + if self.has_news { LOOK } else { TURN };
+        let look = self.looked_at
+            + if self.has_news {
+                MIN_READ_INTERVAL
+            } else {
+                POLL_INTERVAL
+            };
         let deadlines = [
             Some(look),
             self.sender.poll_timeout(),
@@ -177,34 +186,42 @@ impl DeliveryTask {
                 .filter(|_| self.finalizing < FINALIZING_MAX),
         ];
         let next = deadlines.into_iter().flatten().min();
-        next.map_or(TURN, |at| {
-            at.saturating_sub(now).clamp(Duration::from_millis(1), TURN)
+        next.map_or(POLL_INTERVAL, |at| {
+            at.saturating_sub(now)
+                .clamp(Duration::from_millis(1), POLL_INTERVAL)
         })
     }
 
-    async fn turn(&mut self) {
-        self.follow_groups();
-        self.follow_configuration();
+    async fn run_once(&mut self) {
+        self.sync_owned_groups();
+        self.sync_interim_interval();
         let now = clock::since_boot();
-        if now >= self.looked_at + if self.has_news { LOOK } else { TURN } {
+        if now
+            >= self.looked_at
+                + if self.has_news {
+                    MIN_READ_INTERVAL
+                } else {
+                    POLL_INTERVAL
+                }
+        {
             (self.looked_at, self.has_news) = (now, false);
             self.read_outbox().await;
             self.make_interims().await;
         }
-        self.close_stops();
+        self.report_final_counters();
         self.finalize_stops();
         let now = clock::since_boot();
         while let Some(command) = self.sender.poll_output(now) {
-            self.carry_out(command);
+            self.execute_command(command);
         }
-        self.count();
+        self.report_metrics();
     }
 
     async fn read_outbox(&mut self) {
         for sequence in self.common.table.published().accounting.take_lost() {
             self.sender.forget(sequence);
         }
-        while let Some(page) = table_queries::page(&self.common.table, self.cursor).await {
+        while let Some(page) = table_queries::read_page(&self.common.table, self.cursor).await {
             let is_last = page.is_last;
             self.on_page(page);
             if is_last {
@@ -215,7 +232,7 @@ impl DeliveryTask {
 
     /// Handles changes of group ownership: rereads the outbox for gained groups, and drops the records of
     /// lost groups.
-    fn follow_groups(&mut self) {
+    fn sync_owned_groups(&mut self) {
         let published = self.common.table.published();
         let epochs: Vec<_> = Group::all().map(|group| published.own_epoch(group)).collect();
         if epochs == self.epochs {
@@ -228,7 +245,7 @@ impl DeliveryTask {
         (self.cursor, self.has_news) = (0, true);
     }
 
-    fn follow_configuration(&self) {
+    fn sync_interim_interval(&self) {
         let desk = &self.common.table.published().accounting;
         if desk.set_interval(self.courier.interim_interval_s()) {
             let published = self.common.clone();
@@ -239,14 +256,14 @@ impl DeliveryTask {
         }
     }
 
-    fn on_page(&mut self, page: Page) {
+    fn on_page(&mut self, page: OutboxPage) {
         let now = clock::since_boot();
         self.sender.forget_before(page.first);
-        self.begin(&page);
+        self.maybe_send_accounting_on(&page);
         for owed in &page.records {
             self.closing.note_record(now, owed);
             if self.common.table.published().owns(owed.tunnel) {
-                self.owe(now, owed);
+                self.enqueue_record(now, owed);
             }
         }
         self.cursor = page.next;
@@ -257,7 +274,7 @@ impl DeliveryTask {
         self.note_dropped(page.dropped);
     }
 
-    fn owe(&mut self, now: Duration, owed: &Arc<Owed>) {
+    fn enqueue_record(&mut self, now: Duration, owed: &Arc<Owed>) {
         let group = server_group(&owed.session)
             .filter(|group| self.courier.accounts(group) || self.courier.is_backlog(owed));
         self.sender.owe(now, owed, group);
@@ -266,7 +283,7 @@ impl DeliveryTask {
 
     /// Sends Accounting-On once, if this node is the leader and the cluster has never had an accounting
     /// record.
-    fn begin(&mut self, page: &Page) {
+    fn maybe_send_accounting_on(&mut self, page: &OutboxPage) {
         if page.next_owed > 0 && self.may_begin {
             self.may_begin = false;
             self.begun.send_replace(true);
@@ -295,11 +312,11 @@ impl DeliveryTask {
         }
     }
 
-    fn carry_out(&mut self, command: Command) {
+    fn execute_command(&mut self, command: Command) {
         match command {
             Command::Send { key, group, request } => {
                 let delivery = self.courier.deliver(&group, request);
-                let begun = matches!(key, Key::On(_)).then(|| self.begun.subscribe());
+                let begun = matches!(key, RequestKey::On(_)).then(|| self.begun.subscribe());
                 self.work.spawn(async move {
                     let outcome = match begun {
                         None => delivery.await,
@@ -308,7 +325,7 @@ impl DeliveryTask {
                             _ = begun.wait_for(|begun| *begun) => Outcome::Cancelled,
                         },
                     };
-                    Done::Sent(key, outcome)
+                    JobResult::Sent(key, outcome)
                 });
             }
             Command::Acknowledge(sequences) => {
@@ -317,7 +334,7 @@ impl DeliveryTask {
                 };
                 let verdict = self.propose(acknowledge.into());
                 self.work
-                    .spawn(async move { Done::Acknowledged(sequences, verdict.await) });
+                    .spawn(async move { JobResult::Acknowledged(sequences, verdict.await) });
             }
         }
     }
@@ -329,48 +346,50 @@ impl DeliveryTask {
             .table
             .propose_extended(ReplyTo::Waiter(reply), command);
         async move {
-            let verdict = tokio::time::timeout(VERDICT_PATIENCE, verdict).await;
+            let verdict = tokio::time::timeout(PROPOSAL_TIMEOUT, verdict).await;
             matches!(verdict, Ok(Ok(verdict)) if verdict.is_accepted())
         }
     }
 
-    fn on_done(&mut self, done: Done) {
+    fn on_done(&mut self, done: JobResult) {
         let now = clock::since_boot();
         match done {
-            Done::Sent(key, Outcome::Confirmed) => self.sender.answered(now, key),
-            Done::Sent(key, Outcome::Unanswered) => self.sender.unanswered(now, key),
-            Done::Sent(key, Outcome::Cancelled) => self.sender.cancelled(key),
-            Done::Sent(key, Outcome::Discarded) => self.sender.discarded(now, key),
-            Done::Sent(key, Outcome::Impossible(why)) => {
+            JobResult::Sent(key, Outcome::Confirmed) => self.sender.answered(now, key),
+            JobResult::Sent(key, Outcome::Unanswered) => self.sender.unanswered(now, key),
+            JobResult::Sent(key, Outcome::Cancelled) => self.sender.cancelled(key),
+            JobResult::Sent(key, Outcome::Discarded) => self.sender.discarded(now, key),
+            JobResult::Sent(key, Outcome::Impossible(why)) => {
                 self.common.metrics.count(Counter::AccountingImpossible);
                 throttled!(
                     error,
                     target: LOG_TARGET,
                     record = match key {
-                        Key::On(_) => "Accounting-On",
-                        Key::Owed(_) => "Start or Stop",
-                        Key::Interim(_) => "Interim-Update",
+                        RequestKey::On(_) => "Accounting-On",
+                        RequestKey::Owed(_) => "Start or Stop",
+                        RequestKey::Interim(_) => "Interim-Update",
                     },
                     %why,
                     "cannot encode an accounting record; the record is skipped"
                 );
                 self.sender.answered(now, key);
             }
-            Done::Acknowledged(sequences, accepted) => self.sender.acknowledged(now, &sequences, accepted),
-            Done::Gathered(sequences, is_complete) => self.on_gathered(now, sequences, is_complete),
-            Done::Counted(due, totals) => self.send_interims(due, totals),
-            Done::Finalized(told) => {
+            JobResult::Acknowledged(sequences, accepted) => {
+                self.sender.acknowledged(now, &sequences, accepted)
+            }
+            JobResult::Gathered(sequences, is_complete) => self.on_gathered(now, sequences, is_complete),
+            JobResult::Counted(due, totals) => self.send_interims(due, totals),
+            JobResult::Finalized(told) => {
                 self.finalizing -= 1;
                 told.into_iter().for_each(|(sequence, told)| match told {
-                    Told::Final(last) => self.sender.finalize_from(&last),
-                    Told::Nothing => self.closing.request_counters(now, &self.sender, sequence),
-                    Told::Gone => self.sender.forget(sequence),
+                    FinalizeResult::Final(last) => self.sender.finalize_from(&last),
+                    FinalizeResult::Nothing => self.closing.request_counters(now, &self.sender, sequence),
+                    FinalizeResult::Gone => self.sender.forget(sequence),
                 });
             }
         }
     }
 
-    fn count(&mut self) {
+    fn report_metrics(&mut self) {
         let tally = self.sender.take_tally();
         for (counter, by) in [
             (Counter::AccountingDelivered, tally.delivered),
@@ -381,7 +400,7 @@ impl DeliveryTask {
         ] {
             self.common.metrics.add(counter, by);
         }
-        self.sender.take_notices().iter().for_each(log_left_out);
+        self.sender.take_notices().iter().for_each(log_unanswered_record);
         if tally.on_given_up > 0 {
             tracing::warn!(
                 target: LOG_TARGET,
@@ -405,7 +424,7 @@ impl DeliveryTask {
     }
 }
 
-fn log_left_out(notice: &Notice) {
+fn log_unanswered_record(notice: &IgnoredRecordWarning) {
     let (session, group) = (&notice.owed.session.acct_session_id, &notice.group);
     let user = Escaped(notice.owed.session.user().unwrap_or_default());
     let kind = match notice.owed.kind {

@@ -24,5 +24,5 @@ pub mod process;
 #[cfg(test)]
 mod tests;
 
-pub use claim::{Call, Claim};
-pub use deposit::{Deposit, Own, Prospect};
+pub use claim::{Claim, PendingClaim};
+pub use deposit::{DaemonResources, Deposit, LingerStatus};

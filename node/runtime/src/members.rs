@@ -1,9 +1,9 @@
 //! The other members of the cluster, as this node sees them.
 //!
-//! Any thread may read [`Members`]. The table thread writes it, and its failure detector ([`crate::table::thread::failure_detector`])
-//! decides which members are alive. Most submodules define messages between members, such as `agreement`,
-//! `leader_orders`, `handover`, `remote_orders` and `relayed`. [`Heard`] stores the received state that several threads
-//! need.
+//! Any thread may read [`Members`]. The table thread writes it, and its failure detector
+//! ([`crate::table::thread::failure_detector`]) decides which members are alive. Most submodules define
+//! messages between members, such as `agreement`, `leader_orders`, `handover`, `remote_orders` and `relayed`.
+//! [`SharedPeerState`] stores the received state that several threads need.
 
 pub mod call_history;
 mod cluster_view;
@@ -44,21 +44,21 @@ use holdfast_cluster::{NodeId, Timers, replica};
 use tokio::sync::mpsc;
 
 pub use self::cluster_view::ClusterView;
-use self::config_consistency::{Agreement, Agreements};
-pub use self::failover_candidates::StandIns;
-use self::handover::HandOver;
-use self::host_addresses::Hosts;
-use self::joining::Knock;
-use self::leader_commands::LeaderOrders;
-pub use self::peer_state::{FromPeer, Heard};
+use self::config_consistency::{ConfigConsistency, ConfigDigests};
+pub use self::failover_candidates::FailoverCandidates;
+use self::handover::HandoverRequest;
+use self::host_addresses::MemberHostNetworks;
+use self::joining::JoinRequest;
+use self::leader_commands::LeaderCommands;
+pub use self::peer_state::{FromPeer, SharedPeerState};
 pub use self::raft_transport::PeersTransport;
-use self::remote_session_commands::RemoteOrders;
+use self::remote_session_commands::RemoteCommandQueue;
 use self::restart_lock::Voter;
 use holdfast_config::{Config, MemberConfig};
-use holdfast_io::{Entrance, clock};
+use holdfast_io::{TlsPacketSink, clock};
 
 use crate::peers::{Frame, PeersHandle};
-use crate::traffic::Reports;
+use crate::traffic::CounterStore;
 
 /// How many log entries a member may lag and still be considered caught up. This allows for the entries
 /// between two of its reports.
@@ -69,7 +69,7 @@ const BEHIND_MAX: u64 = 10_000;
 pub struct Members {
     pub(crate) peers: PeersHandle,
     pub(crate) witnesses: ArcSwap<BTreeSet<NodeId>>,
-    pub(crate) heard: Arc<Heard>,
+    pub(crate) heard: Arc<SharedPeerState>,
     /// The committed Raft membership. The configuration file may differ.
     pub(crate) group: ArcSwap<replica::Members>,
     pub(crate) alive: ArcSwap<BTreeSet<NodeId>>,
@@ -80,7 +80,8 @@ pub struct Members {
     pub(crate) lonely: AtomicBool,
     /// How long this node may keep forwarding while it is out of sync with the leader.
     pub(crate) isolation_limit: Duration,
-    /// Milliseconds since boot until which this node may forward. A deadline also passes while the table's thread hangs.
+    /// Milliseconds since boot until which this node may forward. A deadline also passes while the table's
+    /// thread hangs.
     pub(crate) forward_until_ms: AtomicU64,
     /// Every node that still forwards has applied this log entry.
     pub(crate) horizon: AtomicU64,
@@ -116,7 +117,7 @@ impl Members {
         peers: PeersHandle,
         witnesses: BTreeSet<NodeId>,
         isolation_limit: Duration,
-        heard: Arc<Heard>,
+        heard: Arc<SharedPeerState>,
     ) -> Self {
         let _ = heard.counters.peers.set(peers.clone());
         Self {
@@ -148,12 +149,12 @@ impl Members {
 
     /// Sets the packet threads that receive what other nodes relay to this one. Only the first call has an
     /// effect.
-    pub fn open(&self, entrance: Entrance) {
+    pub fn open(&self, entrance: TlsPacketSink) {
         let _ = self.heard.entrance.set(entrance);
     }
 
     /// Returns the comparison of the members' configurations.
-    pub fn agreements(&self) -> &Agreements {
+    pub fn agreements(&self) -> &ConfigConsistency {
         &self.heard.agreements
     }
 
@@ -163,7 +164,7 @@ impl Members {
         self.witnesses.store(Arc::new(witnesses(&config.members)));
         self.set_shortest_timeout(config);
         self.connect(config);
-        let agreement = Agreement::of(config);
+        let agreement = ConfigDigests::of(config);
         self.heard.agreements.reconfigure(agreement);
         self.peers.set_configuration(agreement.encode());
         // A member that misses this message gets the digests with the next Hello.
@@ -209,7 +210,7 @@ impl Members {
             self.heard.drained.store(true, Relaxed);
         } else {
             self.peers
-                .send(node, Frame::Order(handover::Notice::Drained.encode()));
+                .send(node, Frame::Order(handover::HandoverMessage::Drained.encode()));
         }
     }
 
@@ -268,17 +269,17 @@ impl Members {
     }
 
     /// Returns the pending commands for the leader.
-    pub fn leader_orders(&self) -> &LeaderOrders {
+    pub fn leader_orders(&self) -> &LeaderCommands {
         &self.heard.leader_orders
     }
 
     /// Returns the session queries between this node and other members.
-    pub fn inquiries(&self) -> &diagnostic_queries::Inquiries {
+    pub fn inquiries(&self) -> &diagnostic_queries::DiagnosticQueries {
         &self.heard.inquiries
     }
 
     /// Returns the CoA and Disconnect requests that are forwarded between nodes.
-    pub fn remote_orders(&self) -> &RemoteOrders {
+    pub fn remote_orders(&self) -> &RemoteCommandQueue {
         &self.heard.remote_orders
     }
 
@@ -306,7 +307,7 @@ impl Members {
     }
 
     /// Traffic that other members have counted.
-    pub fn reports(&self) -> &Reports {
+    pub fn reports(&self) -> &CounterStore {
         &self.exchange().reports
     }
 
@@ -369,7 +370,7 @@ impl Members {
     }
 
     /// Returns the addresses of the other members' hosts and neighbouring routers.
-    pub fn hosts(&self) -> &Hosts {
+    pub fn hosts(&self) -> &MemberHostNetworks {
         &self.heard.hosts
     }
 
@@ -384,7 +385,8 @@ impl Members {
         without_sick(most_able(nodes, &self.services.load()), &self.health.load())
     }
 
-    /// The members that lead only if no other can: a witness, and a node that has a full disk, is sick or is being stopped.
+    /// The members that lead only if no other can: a witness, and a node that has a full disk, is sick or is
+    /// being stopped.
     pub fn unwilling_leaders(&self) -> BTreeSet<NodeId> {
         let full = self.full.load();
         let stopping = self.heard.stopping.load();
@@ -409,23 +411,24 @@ impl Members {
     /// Notifies the other members that this node is stopping.
     pub fn announce_stop(&self) {
         // A member that misses this message detects the stop when the node is gone.
-        self.peers.order_all(&handover::Notice::Stopping.encode());
+        self.peers
+            .order_all(&handover::HandoverMessage::Stopping.encode());
     }
 
     /// Takes the receiver for other members' handover requests. Later calls return `None`.
-    pub fn hand_overs(&self) -> Option<mpsc::Receiver<HandOver>> {
+    pub fn hand_overs(&self) -> Option<mpsc::Receiver<HandoverRequest>> {
         let ordered = &self.heard.ordered;
         ordered.lock().expect("nothing panics with it locked").take()
     }
 
     /// Returns the pending join requests of other nodes.
-    pub fn knocks(&self) -> BTreeMap<NodeId, Knock> {
-        self.heard.knocks.waiting(|node| self.heard.boot(node))
+    pub fn knocks(&self) -> BTreeMap<NodeId, JoinRequest> {
+        self.heard.knocks.waiting(|node| self.heard.boot_id(node))
     }
 
     /// Sends this node's join request to all connected members.
     pub fn knock(&self) {
-        let knock = Knock {
+        let knock = JoinRequest {
             boot: self.peers.boot(),
             has_lost: false,
         };
@@ -476,7 +479,7 @@ impl Members {
         };
         Voter {
             node,
-            boot: self.heard.boot(node),
+            boot: self.heard.boot_id(node),
             is_witness,
             is_stopping: self.heard.stopping.load().contains(&node),
             lacks,

@@ -44,7 +44,7 @@ use holdfast_telemetry::metrics::Metrics;
 
 use self::revocation::Fingerprint;
 
-pub use frame::{Frame, Passed, Relay};
+pub use frame::{AnchoredPacket, Frame, Relay};
 pub use handle::{Peers, PeersHandle};
 pub use stale_relays::StreamPauses;
 pub use tls::Identity;
@@ -91,7 +91,7 @@ impl PeersConfig {
             configuration,
             boot,
             lineage,
-            past: Past::default(),
+            past: StoredMembership::default(),
         };
         Some(Self {
             node: config.node.id,
@@ -124,13 +124,13 @@ pub struct Hello {
     /// The generation of the cluster to which the sender's log belongs.
     pub lineage: Lineage,
     /// The membership according to the sender's log and table.
-    pub past: Past,
+    pub past: StoredMembership,
 }
 
 /// The cluster membership that a node has stored. It is empty if the node has no log yet, or if its release
 /// does not send it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Past {
+pub struct StoredMembership {
     /// The members of the Raft group, sorted.
     pub group: Vec<NodeId>,
     /// The nodes that have run in this cluster, sorted.
@@ -187,7 +187,7 @@ pub struct PeerStatus {
 impl PeerStatus {
     /// Returns whether the last attempt ended with "connection refused".
     pub fn refuses_connections(&self) -> bool {
-        self.connected.is_none() && self.last_error == Some(stream::Ended::Nobody.to_string())
+        self.connected.is_none() && self.last_error == Some(stream::ConnectionError::Nobody.to_string())
     }
 }
 

@@ -11,12 +11,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use std::{fmt, io};
 
-use holdfast_aaa::radius::client::reachability::{Reach, Service};
+use holdfast_aaa::radius::client::reachability::{Service, ServiceReachability};
 use holdfast_aaa::radius::client::{
-    Ask, AskError, Client, Discarded, EXCHANGES_MAX, EndpointId, Health, Output, SOCKETS_MAX, ServerState,
-    Settings,
+    Client, DiscardedReply, EXCHANGES_MAX, EndpointId, Health, Output, RadiusRequest, SOCKETS_MAX,
+    ServerState, Settings, SubmitError,
 };
-use holdfast_io::{Pulse, Pulses, clock};
+use holdfast_io::{ProgressReporter, ThreadProgressRegistry, clock};
 use holdfast_telemetry::metrics::{Counter, Limit, Metrics};
 use holdfast_telemetry::throttled;
 use tokio::sync::mpsc;
@@ -30,14 +30,14 @@ mod udp;
 
 const LOG_TARGET: &str = "holdfast::io::radius";
 
-/// Maximum requests queued for the thread. Further requests fail immediately with [`NoAnswer::Busy`].
-pub const QUEUE: usize = 8_192;
+/// Maximum requests queued for the thread. Further requests fail immediately with [`RadiusFailure::Busy`].
+pub const REQUEST_QUEUE_CAPACITY: usize = 8_192;
 /// Maximum replies queued for the thread. Further replies wait in the kernel's socket buffers.
-const ARRIVALS: usize = 1_024;
+const REPLY_QUEUE_CAPACITY: usize = 1_024;
 
 /// The outcome of a RADIUS request.
 #[derive(Debug)]
-pub enum Answer {
+pub enum RadiusOutcome {
     /// A reply that was verified.
     Reply {
         /// The group of the server that replied.
@@ -48,18 +48,18 @@ pub enum Answer {
         octets: Vec<u8>,
     },
     /// The request got no valid reply.
-    None(NoAnswer),
+    None(RadiusFailure),
 }
 
 /// Why a RADIUS request got no valid reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NoAnswer {
+pub enum RadiusFailure {
     /// No server has answered.
     #[error("no RADIUS server answered")]
     Silence,
     /// Answers came, but none passed verification.
     #[error("{0}")]
-    Discarded(Discarded),
+    Discarded(DiscardedReply),
     /// The request queue is full.
     #[error("too many RADIUS requests are pending")]
     Busy,
@@ -68,40 +68,40 @@ pub enum NoAnswer {
     Superseded,
     /// The client could not send the request.
     #[error(transparent)]
-    NotAsked(#[from] AskError),
+    NotAsked(#[from] SubmitError),
 }
 
 /// How often the thread reports progress, and how long without a report makes it hung.
-const BEAT: Duration = Duration::from_millis(50);
-const PULSE_LIMIT: Duration = Duration::from_secs(2);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(50);
+const HANG_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Receives the outcome of a request. It runs on the client's thread and must not block.
-pub type Taker = Box<dyn FnOnce(Answer) + Send>;
+pub type OutcomeCallback = Box<dyn FnOnce(RadiusOutcome) + Send>;
 
 /// Handle for sending requests through the RADIUS client's thread.
-pub struct Radius {
-    orders: mpsc::Sender<ToThread>,
+pub struct RadiusHandle {
+    orders: mpsc::Sender<ThreadCommand>,
     /// Settings that have not been applied yet. Newer settings replace older ones.
     settings: Arc<Mutex<Option<Settings>>>,
     client: Arc<Mutex<Client>>,
     metrics: Arc<Metrics>,
 }
 
-impl fmt::Debug for Radius {
+impl fmt::Debug for RadiusHandle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Radius")
     }
 }
 
-enum ToThread {
-    Ask(Box<Ask>, Taker),
+enum ThreadCommand {
+    Ask(Box<RadiusRequest>, OutcomeCallback),
     Configure,
     Check(BTreeSet<Service>),
-    Watch(Pulse),
+    Watch(ProgressReporter),
 }
 
 /// An event from a UDP socket or TLS connection.
-enum Arrival {
+enum SocketEvent {
     Reply {
         endpoint: EndpointId,
         socket: u16,
@@ -117,10 +117,10 @@ enum Arrival {
     },
 }
 
-impl Radius {
+impl RadiusHandle {
     /// Starts the thread, which runs until the handle is dropped.
     pub fn start(settings: Settings, metrics: Arc<Metrics>) -> io::Result<Self> {
-        let (orders, queue) = mpsc::channel(QUEUE);
+        let (orders, queue) = mpsc::channel(REQUEST_QUEUE_CAPACITY);
         let client = Arc::new(Mutex::new(Client::default()));
         let settings = Arc::new(Mutex::new(Some(settings)));
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -131,7 +131,7 @@ impl Radius {
             .name("radius".into())
             .spawn(move || runtime.block_on(worker.run(queue)))?;
         for (limit, bound) in [
-            (Limit::RadiusQueue, QUEUE),
+            (Limit::RadiusQueue, REQUEST_QUEUE_CAPACITY),
             (Limit::RadiusRequests, EXCHANGES_MAX),
             (Limit::RadiusIdentifiers, usize::from(SOCKETS_MAX) * 256),
         ] {
@@ -146,49 +146,49 @@ impl Radius {
     }
 
     /// Sends a request. `taker` is called once with the outcome, unless the caller abandons the request.
-    pub fn ask(&self, ask: Ask, taker: Taker) {
-        let Err(refused) = self.orders.try_send(ToThread::Ask(Box::new(ask), taker)) else {
+    pub fn ask(&self, ask: RadiusRequest, taker: OutcomeCallback) {
+        let Err(refused) = self.orders.try_send(ThreadCommand::Ask(Box::new(ask), taker)) else {
             return;
         };
         self.metrics.hit(Limit::RadiusQueue);
-        if let ToThread::Ask(_, taker) = refused.into_inner() {
-            taker(Answer::None(NoAnswer::Busy));
+        if let ThreadCommand::Ask(_, taker) = refused.into_inner() {
+            taker(RadiusOutcome::None(RadiusFailure::Busy));
         }
     }
 
     /// Registers the thread with the health monitor, because no login succeeds without it.
-    pub fn sign_on(&self, pulses: &Pulses) {
-        let pulse = pulses.sign_on_control("radius", PULSE_LIMIT, clock::since_boot());
+    pub fn sign_on(&self, pulses: &ThreadProgressRegistry) {
+        let pulse = pulses.sign_on_control("radius", HANG_TIMEOUT, clock::since_boot());
         // If the queue is full, the handle is dropped, which unregisters the thread.
-        let _ = self.orders.try_send(ToThread::Watch(pulse));
+        let _ = self.orders.try_send(ThreadCommand::Watch(pulse));
     }
 
     /// Replaces the server settings.
     pub fn configure(&self, settings: Settings) {
         *lock(&self.settings) = Some(settings);
         // If the queue is full, the thread applies the settings with its next command.
-        let _ = self.orders.try_send(ToThread::Configure);
+        let _ = self.orders.try_send(ThreadCommand::Configure);
     }
 
     /// Returns why the last reply to a pending request failed verification.
-    pub fn discarded(&self, token: u64) -> Option<Discarded> {
+    pub fn discarded(&self, token: u64) -> Option<DiscardedReply> {
         lock(&self.client).discarded(token)
     }
 
     /// See [`Client::check`].
     pub fn check(&self, wanted: BTreeSet<Service>) {
         // If the queue is full, the check is skipped until the next call.
-        let _ = self.orders.try_send(ToThread::Check(wanted));
+        let _ = self.orders.try_send(ThreadCommand::Check(wanted));
     }
 
-    /// See [`Client::reach`].
-    pub fn reach(&self) -> BTreeMap<Service, Reach> {
+    /// See [`Client::reachability`].
+    pub fn reachability(&self) -> BTreeMap<Service, ServiceReachability> {
         let mut client = lock(&self.client);
         // The thread applies new settings only with its next command.
         if let Some(settings) = lock(&self.settings).take() {
             client.configure(clock::since_boot(), settings);
         }
-        client.reach(clock::since_boot())
+        client.reachability(clock::since_boot())
     }
 
     /// Returns the health and counters of all servers.
@@ -206,11 +206,11 @@ struct Worker {
     client: Arc<Mutex<Client>>,
     settings: Arc<Mutex<Option<Settings>>>,
     metrics: Arc<Metrics>,
-    takers: HashMap<u64, Taker>,
+    takers: HashMap<u64, OutcomeCallback>,
     connections: BTreeMap<(EndpointId, u16), RadiusConnection>,
     next_connection: u64,
-    arrivals: mpsc::Sender<Arrival>,
-    arrived: mpsc::Receiver<Arrival>,
+    arrivals: mpsc::Sender<SocketEvent>,
+    arrived: mpsc::Receiver<SocketEvent>,
 }
 
 impl Worker {
@@ -219,7 +219,7 @@ impl Worker {
         settings: Arc<Mutex<Option<Settings>>>,
         metrics: Arc<Metrics>,
     ) -> Self {
-        let (arrivals, arrived) = mpsc::channel(ARRIVALS);
+        let (arrivals, arrived) = mpsc::channel(REPLY_QUEUE_CAPACITY);
         Self {
             client,
             settings,
@@ -232,63 +232,65 @@ impl Worker {
         }
     }
 
-    async fn run(mut self, mut orders: mpsc::Receiver<ToThread>) {
+    async fn run(mut self, mut orders: mpsc::Receiver<ThreadCommand>) {
         let mut pulse = None;
-        let mut beats = tokio::time::interval(BEAT);
+        let mut beats = tokio::time::interval(PROGRESS_INTERVAL);
         beats.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             let deadline = lock(&self.client).poll_timeout();
             tokio::select! {
-                _ = beats.tick() => pulse.iter().for_each(|pulse: &Pulse| pulse.beat(clock::since_boot())),
+                _ = beats.tick() => pulse.iter().for_each(|pulse: &ProgressReporter| pulse.beat(clock::since_boot())),
                 order = orders.recv() => match order {
-                    Some(ToThread::Watch(given)) => pulse = Some(given),
-                    Some(order) => self.on_order(order),
+                    Some(ThreadCommand::Watch(given)) => pulse = Some(given),
+                    Some(order) => self.on_command(order),
                     None => return,
                 },
-                Some(arrival) = self.arrived.recv() => self.on_arrival(arrival),
-                () = until(deadline) => lock(&self.client).handle_timeout(clock::since_boot(), &mut random),
+                Some(arrival) = self.arrived.recv() => self.on_socket_event(arrival),
+                () = sleep_until(deadline) => lock(&self.client).handle_timeout(clock::since_boot(), &mut random),
             }
-            self.carry_out();
+            self.process_outputs();
         }
     }
 
-    fn on_order(&mut self, order: ToThread) {
+    fn on_command(&mut self, order: ThreadCommand) {
         let now = clock::since_boot();
         let mut client = lock(&self.client);
         if let Some(settings) = lock(&self.settings).take() {
             client.configure(now, settings);
         }
-        if let ToThread::Check(wanted) = &order {
+        if let ThreadCommand::Check(wanted) = &order {
             client.check(now, &mut random, wanted);
         }
         drop(client);
-        let ToThread::Ask(ask, taker) = order else { return };
+        let ThreadCommand::Ask(ask, taker) = order else {
+            return;
+        };
         let token = ask.token;
         let asked = lock(&self.client).ask(now, &mut random, *ask);
         match asked {
             Ok(()) => {
                 if let Some(earlier) = self.takers.insert(token, taker) {
-                    earlier(Answer::None(NoAnswer::Superseded));
+                    earlier(RadiusOutcome::None(RadiusFailure::Superseded));
                 }
             }
             Err(error) => {
-                if error == AskError::TooMany {
+                if error == SubmitError::TooMany {
                     self.metrics.hit(Limit::RadiusRequests);
                 }
-                taker(Answer::None(error.into()));
+                taker(RadiusOutcome::None(error.into()));
             }
         }
     }
 
-    fn on_arrival(&mut self, arrival: Arrival) {
+    fn on_socket_event(&mut self, arrival: SocketEvent) {
         let now = clock::since_boot();
         match arrival {
-            Arrival::Reply {
+            SocketEvent::Reply {
                 endpoint,
                 socket,
                 octets,
             } => lock(&self.client).handle_reply(now, endpoint, socket, &octets),
-            Arrival::Ended {
+            SocketEvent::Ended {
                 endpoint,
                 socket,
                 connection,
@@ -315,7 +317,7 @@ impl Worker {
         }
     }
 
-    fn carry_out(&mut self) {
+    fn process_outputs(&mut self) {
         loop {
             let Some(output) = lock(&self.client).poll_output() else {
                 break;
@@ -331,9 +333,9 @@ impl Worker {
                     group,
                     server,
                     reply: octets,
-                } => self.answer(
+                } => self.complete_request(
                     token,
-                    Answer::Reply {
+                    RadiusOutcome::Reply {
                         group,
                         server,
                         octets,
@@ -341,8 +343,8 @@ impl Worker {
                 ),
                 Output::Unanswered { token, discarded } => {
                     self.metrics.count(Counter::RadiusUnanswered);
-                    let why = discarded.map_or(NoAnswer::Silence, NoAnswer::Discarded);
-                    self.answer(token, Answer::None(why));
+                    let why = discarded.map_or(RadiusFailure::Silence, RadiusFailure::Discarded);
+                    self.complete_request(token, RadiusOutcome::None(why));
                 }
                 Output::Changed {
                     group,
@@ -386,7 +388,7 @@ impl Worker {
         self.metrics.set_current(Limit::RadiusRequests, under_way as u64);
     }
 
-    fn answer(&mut self, token: u64, answer: Answer) {
+    fn complete_request(&mut self, token: u64, answer: RadiusOutcome) {
         if let Some(taker) = self.takers.remove(&token) {
             taker(answer);
         }
@@ -426,7 +428,7 @@ fn random() -> [u8; 16] {
     rand::random()
 }
 
-async fn until(deadline: Option<Duration>) {
+async fn sleep_until(deadline: Option<Duration>) {
     match deadline {
         Some(at) => tokio::time::sleep(at.saturating_sub(clock::since_boot())).await,
         None => std::future::pending().await,

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! `thread` drives the engine, and runs the failure detector (`failure_detector`, `isolation`). `route_sync`
-//! computes the routes. [`Common`] bundles the handles to all of this.
+//! computes the routes. [`RuntimeHandles`] bundles the handles to all of this.
 
 pub mod accounting_schedule;
 pub mod echo_checks;
@@ -25,11 +25,11 @@ pub mod stop_times;
 pub mod switching_loops;
 pub mod thread;
 
-pub use runtime_handles::Common;
+pub use runtime_handles::RuntimeHandles;
 pub use thread::handle::{ReplyTo, TableHandle};
 
 /// Formats node IDs for a log line, such as `1, 2, 3`.
-fn listed(nodes: &[holdfast_cluster::NodeId]) -> String {
+fn format_node_ids(nodes: &[holdfast_cluster::NodeId]) -> String {
     nodes
         .iter()
         .map(ToString::to_string)

@@ -16,6 +16,6 @@ pub mod tally;
 mod tests;
 mod totals;
 
-pub use reports::Reports;
+pub use reports::CounterStore;
 pub use sums::{Sum, Sums};
 pub use totals::Totals;

@@ -39,21 +39,29 @@ impl Csv {
     /// Formats one row as a CSV line.
     pub fn record(self, row: &impl Serialize) -> serde_json::Result<String> {
         let row = serde_json::to_value(row)?;
-        let cells: Vec<String> = self.keys.iter().map(|key| cell(&plain(&row[key]))).collect();
+        let cells: Vec<String> = self
+            .keys
+            .iter()
+            .map(|key| escape_cell(&value_to_text(&row[key])))
+            .collect();
         Ok(cells.join(",") + "\r\n")
     }
 }
 
-fn plain(value: &Value) -> String {
+fn value_to_text(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
         Value::String(text) => text.clone(),
-        Value::Array(items) => items.iter().map(plain).collect::<Vec<_>>().join(LIST_SEPARATOR),
+        Value::Array(items) => items
+            .iter()
+            .map(value_to_text)
+            .collect::<Vec<_>>()
+            .join(LIST_SEPARATOR),
         Value::Bool(_) | Value::Number(_) | Value::Object(_) => value.to_string(),
     }
 }
 
-fn cell(text: &str) -> String {
+fn escape_cell(text: &str) -> String {
     let text = names::printable(text);
     // In locales that separate fields by semicolons, a spreadsheet splits there despite the quotes. An
     // escaped name still works in commands.
@@ -123,7 +131,7 @@ mod tests {
             ("a;b", "\"a;b\""),
             ("a;=1", r"a\x{3b}=1"),
         ] {
-            assert_eq!(cell(text), expected);
+            assert_eq!(escape_cell(text), expected);
         }
     }
 

@@ -1,8 +1,8 @@
-//! Ends all sessions of a user, or the sessions of one LAC and then its tunnels. For a LAC the rate is limited, so that the
-//! reconnecting subscribers do not overload the LNS that takes them over.
+//! Ends all sessions of a user, or the sessions of one LAC and then its tunnels. For a LAC the rate is
+//! limited, so that the reconnecting subscribers do not overload the LNS that takes them over.
 //!
-//! Sessions are listed and disconnected one at a time, with ordinary requests. This therefore works on any node, and
-//! interrupting it leaves nothing half done.
+//! Sessions are listed and disconnected one at a time, with ordinary requests. This therefore works on any
+//! node, and interrupting it leaves nothing half done.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -21,24 +21,24 @@ use utoipa::ToSchema;
 use super::{Node, human};
 
 /// The highest disconnect rate. The node needs about 10 ms for one session.
-const MOST_A_SECOND: u32 = 50;
+const MAX_SESSIONS_PER_SECOND: u32 = 50;
 /// How often to report progress and check for reconnected subscribers.
-const PROGRESS: Duration = Duration::from_secs(5);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// The longest delay behind schedule that is made up. Making up more would send a burst of calls to the LNS
 /// that takes the sessions over.
-const CATCH_UP: Duration = Duration::from_secs(1);
+const MAX_CATCH_UP: Duration = Duration::from_secs(1);
 /// The maximum number of LAC names in an error message.
 const NAMES_MAX: usize = 5;
 
 /// A disconnect rate in sessions per unit of time, such as `20/s`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Rate {
+pub struct DisconnectRate {
     sessions: u32,
     unit: &'static str,
     time: Duration,
 }
 
-impl FromStr for Rate {
+impl FromStr for DisconnectRate {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
@@ -54,9 +54,9 @@ impl FromStr for Rate {
         if sessions == 0 {
             return Err("the number of sessions must be at least 1".to_owned());
         }
-        if sessions > MOST_A_SECOND * seconds {
+        if sessions > MAX_SESSIONS_PER_SECOND * seconds {
             return Err(format!(
-                "the maximum rate is {MOST_A_SECOND}/s; to disconnect all sessions of a tunnel at once, use \
+                "the maximum rate is {MAX_SESSIONS_PER_SECOND}/s; to disconnect all sessions of a tunnel at once, use \
                  \"holdfast disconnect TUNNEL\""
             ));
         }
@@ -65,13 +65,13 @@ impl FromStr for Rate {
     }
 }
 
-impl fmt::Display for Rate {
+impl fmt::Display for DisconnectRate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.sessions, self.unit)
     }
 }
 
-impl Rate {
+impl DisconnectRate {
     /// Returns when the session at index `number` is due, relative to the first session.
     pub fn turn(self, number: usize) -> Duration {
         self.time.mul_f64(number as f64 / f64::from(self.sessions))
@@ -96,7 +96,7 @@ pub struct Progress {
 
 /// A snapshot of the sessions and tunnels of a LAC.
 #[derive(Debug)]
-pub struct Selection {
+pub struct LacSelection {
     name: String,
     /// Describes how the name was interpreted: as a host name, an address or a LAC profile.
     pub what: String,
@@ -115,11 +115,11 @@ pub async fn user(node: &mut impl Node, user: &str) -> Result<u64, ApiError> {
     Ok(ended)
 }
 
-impl Selection {
+impl LacSelection {
     /// Lists the tunnels and sessions of a LAC. `name` is its host name or address, or the name of a
     /// `[[lac]]`.
     pub async fn of_lac(node: &mut impl Node, name: &str) -> Result<Self, ApiError> {
-        let (tunnels, what) = choose(name, established(node).await?)?;
+        let (tunnels, what) = select_tunnels(name, established(node).await?)?;
         Ok(Self {
             name: name.to_owned(),
             what,
@@ -133,7 +133,7 @@ impl Selection {
     pub async fn disconnect(
         &self,
         node: &mut impl Node,
-        rate: Rate,
+        rate: DisconnectRate,
         stop: impl Future<Output = ()>,
         mut report: impl FnMut(Progress),
     ) -> Result<Progress, ApiError> {
@@ -144,7 +144,7 @@ impl Selection {
         };
         for (number, (target, _)) in self.sessions.iter().enumerate() {
             let late = begun.elapsed().saturating_sub(rate.turn(number));
-            if late > CATCH_UP {
+            if late > MAX_CATCH_UP {
                 begun += late;
             }
             if is_stopped(stop.as_mut(), begun + rate.turn(number)).await {
@@ -152,11 +152,11 @@ impl Selection {
             }
             progress.sessions += u64::from(end(node, *target).await?);
             progress.left -= 1;
-            if reported.elapsed() >= PROGRESS {
+            if reported.elapsed() >= PROGRESS_INTERVAL {
                 let paused = Instant::now();
                 // Listing sessions is expensive, and the tunnels' counts show whether there can be a new one.
-                if has_more(&self.name, established(node).await?, progress.left as usize) {
-                    progress.returned = self.newcomers(node).await?.len() as u64;
+                if has_new_sessions(&self.name, established(node).await?, progress.left as usize) {
+                    progress.returned = self.new_sessions(node).await?.len() as u64;
                 }
                 report(progress);
                 // Shift the schedule, because no session was disconnected during the check.
@@ -164,7 +164,7 @@ impl Selection {
                 reported = Instant::now();
             }
         }
-        let newcomers = self.newcomers(node).await?;
+        let newcomers = self.new_sessions(node).await?;
         progress.returned = newcomers.len() as u64;
         let busy: BTreeSet<TunnelId> = newcomers.iter().map(|(target, _)| tunnel_of(*target)).collect();
         for tunnel in &self.tunnels - &busy {
@@ -174,8 +174,8 @@ impl Selection {
     }
 
     /// Returns the sessions that have connected through this LAC since the snapshot.
-    async fn newcomers(&self, node: &mut impl Node) -> Result<BTreeSet<ListedSession>, ApiError> {
-        match choose(&self.name, established(node).await?) {
+    async fn new_sessions(&self, node: &mut impl Node) -> Result<BTreeSet<ListedSession>, ApiError> {
+        match select_tunnels(&self.name, established(node).await?) {
             Ok((tunnels, _)) => Ok(&sessions(node, &tunnels).await? - &self.sessions),
             Err(_) => Ok(BTreeSet::new()),
         }
@@ -196,12 +196,12 @@ const fn tunnel_of(target: Target) -> TunnelId {
 }
 
 /// Whether the LAC has more sessions than the `left` that remain to be disconnected.
-fn has_more(name: &str, tunnels: Vec<TunnelInfo>, left: usize) -> bool {
+fn has_new_sessions(name: &str, tunnels: Vec<TunnelInfo>, left: usize) -> bool {
     let counts: BTreeMap<u16, u32> = tunnels
         .iter()
         .map(|tunnel| (tunnel.tunnel_id, tunnel.sessions))
         .collect();
-    let Ok((chosen, _)) = choose(name, tunnels) else {
+    let Ok((chosen, _)) = select_tunnels(name, tunnels) else {
         return false;
     };
     let sessions = chosen.iter().filter_map(|tunnel| counts.get(&tunnel.get()));
@@ -238,7 +238,7 @@ async fn sessions(
 
 /// Returns the tunnels that match `name`, and describes how it was interpreted. Host names and addresses take
 /// precedence over LAC profiles, because they select fewer subscribers.
-fn choose(name: &str, tunnels: Vec<TunnelInfo>) -> Result<(BTreeSet<TunnelId>, String), ApiError> {
+fn select_tunnels(name: &str, tunnels: Vec<TunnelInfo>) -> Result<(BTreeSet<TunnelId>, String), ApiError> {
     let ids = |fits: &dyn Fn(&TunnelInfo) -> bool| -> BTreeSet<TunnelId> {
         let fitting = tunnels.iter().filter(|tunnel| fits(tunnel));
         fitting
@@ -269,7 +269,7 @@ fn choose(name: &str, tunnels: Vec<TunnelInfo>) -> Result<(BTreeSet<TunnelId>, S
     let Some((chosen, what)) = kinds.into_iter().find(|(ids, _)| !ids.is_empty()) else {
         return Err(ApiError::new(
             ErrorCode::NotFound,
-            names::printable(&nobody(name, &tunnels)),
+            names::printable(&unknown_lac_message(name, &tunnels)),
         ));
     };
     let others = of_profile.difference(&chosen).count() as u64;
@@ -283,7 +283,7 @@ fn choose(name: &str, tunnels: Vec<TunnelInfo>) -> Result<(BTreeSet<TunnelId>, S
     Ok((chosen, names::printable(&what) + &others))
 }
 
-fn nobody(name: &str, tunnels: &[TunnelInfo]) -> String {
+fn unknown_lac_message(name: &str, tunnels: &[TunnelInfo]) -> String {
     let names: BTreeSet<&str> = tunnels
         .iter()
         .flat_map(|tunnel| [tunnel.host_name.as_str(), tunnel.profile.as_str()])
@@ -324,12 +324,12 @@ mod tests {
             tunnel(3, "bras-2", "[2001:db8::2]:1701", "north"),
             tunnel(4, "north", "10.0.0.4:1701", "south"),
         ];
-        let (ids, what) = choose(name, tunnels).map_err(|error| error.to_string())?;
+        let (ids, what) = select_tunnels(name, tunnels).map_err(|error| error.to_string())?;
         Ok((ids.into_iter().map(TunnelId::get).collect(), what))
     }
 
     #[test]
-    fn a_lac_by_name_address_and_profile() {
+    fn lac_is_selected_by_host_name_address_or_profile() {
         let ids = |name| chosen(name).map(|(ids, _)| ids);
         assert_eq!(ids("bras-1"), Ok(vec![1, 2]));
         assert_eq!(ids("10.0.0.1"), Ok(vec![1, 2]));
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn newcomers_are_looked_for_where_tunnels_hold_more_than_is_left() {
+    fn new_sessions_are_detected_from_tunnel_session_counts() {
         let tunnels = || {
             let counts = [(1, "bras-1", 3), (2, "bras-1", 4), (3, "bras-2", 90)];
             let tunnel = |(id, name, sessions)| TunnelInfo {
@@ -349,14 +349,17 @@ mod tests {
             };
             counts.map(tunnel).to_vec()
         };
-        assert!(has_more("bras-1", tunnels(), 6));
-        assert!(!has_more("bras-1", tunnels(), 7));
-        assert!(!has_more("bras-1", tunnels(), 8), "some hung up themselves");
-        assert!(!has_more("gone", tunnels(), 0));
+        assert!(has_new_sessions("bras-1", tunnels(), 6));
+        assert!(!has_new_sessions("bras-1", tunnels(), 7));
+        assert!(
+            !has_new_sessions("bras-1", tunnels(), 8),
+            "some hung up themselves"
+        );
+        assert!(!has_new_sessions("gone", tunnels(), 0));
     }
 
     #[test]
-    fn a_name_that_means_two_things_is_explained() {
+    fn host_name_wins_over_profile_and_ambiguity_is_reported() {
         let (ids, what) = chosen("north").expect("it is there");
         assert_eq!(ids, [4]);
         assert!(
@@ -366,15 +369,15 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_nobody_has_gets_a_suggestion() {
+    fn unknown_lac_name_gets_a_suggestion() {
         assert!(chosen("bars-1").is_err_and(|error| error.contains("did you mean \"bras-1\"?")));
         assert!(chosen("x").is_err_and(|error| error.contains("lists bras-1, bras-2, north, south")));
     }
 
     #[test]
-    fn paces() {
+    fn disconnect_rates_are_parsed_and_validated() {
         let rate = |text: &str| {
-            text.parse::<Rate>()
+            text.parse::<DisconnectRate>()
                 .map(|rate| (rate.to_string(), rate.turn(600).as_secs()))
         };
         assert_eq!(rate("20/s"), Ok(("20/s".into(), 30)));

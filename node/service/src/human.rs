@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rates() {
+    fn formats_rates() {
         let shown = [0, 512_000, 100_000_000, 2_500_000, 1_000_000_000, 1_500].map(rate);
         assert_eq!(shown, ["-", "512k", "100M", "2500k", "1G", "1500"]);
         let measured = [0, 950_400, 12_340_000, 1_000_000_000].map(speed);
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn durations() {
+    fn formats_durations() {
         let cases = [
             (0, "0s"),
             (59, "59s"),
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes() {
+    fn formats_sizes() {
         let cases = [
             (0, "0 B"),
             (1023, "1023 B"),
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn counts() {
+    fn counts_use_singular_or_plural() {
         assert_eq!(count(1, "session"), "1 session");
         assert_eq!(count(0, "session"), "0 sessions");
     }

@@ -12,7 +12,7 @@ pub mod session_details;
 pub mod top_sessions;
 pub mod why_summary;
 
-use holdfast_management::api::server::PAGE;
+use holdfast_management::api::server::ITEMS_PER_PAGE;
 use holdfast_management::api::{
     ApiError, Backend, Client, ClientError, ErrorCode, Reply, Request, SessionInfo, Target, TunnelInfo,
 };
@@ -38,13 +38,13 @@ pub trait Node {
 
 /// The node in this process.
 #[derive(Debug)]
-pub struct Local<B>(pub std::sync::Arc<B>);
+pub struct LocalNode<B>(pub std::sync::Arc<B>);
 
-impl<B: Backend> Node for Local<B> {
+impl<B: Backend> Node for LocalNode<B> {
     async fn all_tunnels(&mut self) -> Result<Vec<TunnelInfo>, ApiError> {
         let (mut tunnels, mut after) = (Vec::new(), None);
         loop {
-            let page = self.0.tunnels(after, PAGE).await?;
+            let page = self.0.tunnels(after, ITEMS_PER_PAGE).await?;
             tunnels.extend(page.items);
             let Some(next) = page.after else {
                 return Ok(tunnels);
@@ -60,7 +60,7 @@ impl<B: Backend> Node for Local<B> {
     ) -> Result<(), ApiError> {
         let mut after = None;
         loop {
-            let page = self.0.sessions(user, after, PAGE).await?;
+            let page = self.0.sessions(user, after, ITEMS_PER_PAGE).await?;
             page.items.into_iter().for_each(&mut take);
             let Some(next) = page.after else { return Ok(()) };
             after = Some(next);
@@ -76,7 +76,7 @@ impl<B: Backend> Node for Local<B> {
 impl Node for Client {
     async fn all_tunnels(&mut self) -> Result<Vec<TunnelInfo>, ApiError> {
         let mut tunnels = Vec::new();
-        ask(self, Request::Tunnels, |reply| {
+        send_request(self, Request::Tunnels, |reply| {
             if let Reply::Tunnel(tunnel) = reply {
                 tunnels.push(*tunnel);
             }
@@ -90,7 +90,7 @@ impl Node for Client {
         mut take: impl FnMut(SessionInfo),
     ) -> Result<(), ApiError> {
         let user = user.map(str::to_owned);
-        ask(self, Request::Sessions { user }, |reply| {
+        send_request(self, Request::Sessions { user }, |reply| {
             if let Reply::Session(info) = reply {
                 take(*info);
             }
@@ -98,11 +98,11 @@ impl Node for Client {
     }
 
     async fn end(&mut self, id: Target) -> Result<(), ApiError> {
-        ask(self, Request::Disconnect { id }, drop)
+        send_request(self, Request::Disconnect { id }, drop)
     }
 }
 
-fn ask(client: &mut Client, request: Request, mut take: impl FnMut(Reply)) -> Result<(), ApiError> {
+fn send_request(client: &mut Client, request: Request, mut take: impl FnMut(Reply)) -> Result<(), ApiError> {
     let asked = client.request(request, |reply| {
         take(reply);
         Ok(())

@@ -104,18 +104,18 @@ fn traffic(info: &SessionInfo, diagnosis: &Diagnosis) -> Lines {
     let mut lines = vec![
         (
             "rate limit",
-            both([info.rate_down_bits_per_second, info.rate_up_bits_per_second].map(limit))
+            down_and_up([info.rate_down_bits_per_second, info.rate_up_bits_per_second].map(limit))
                 + if info.policed { ", policed" } else { "" },
         ),
         ("line limit", line_limits(info)),
         ("aggregates", aggregates(info)),
         (
             "current rate",
-            now.map_or_else(String::new, |(down, up)| both([down, up].map(bit_rate))),
+            now.map_or_else(String::new, |(down, up)| down_and_up([down, up].map(bit_rate))),
         ),
         (
             "traffic",
-            both([
+            down_and_up([
                 moved(info.tx_octets, info.tx_packets),
                 moved(info.rx_octets, info.rx_packets),
             ]),
@@ -185,7 +185,7 @@ fn access(info: &SessionInfo, diagnosis: &Diagnosis) -> Lines {
         _ if holdfast_lns::access_line::is_plausible(speed) => bit_rate(speed),
         _ => format!("unknown (reported as {})", bit_rate(speed)),
     };
-    let speeds = |down: u64, up: u64| nonzero(down | up, |_| both([down, up].map(speed)));
+    let speeds = |down: u64, up: u64| nonzero(down | up, |_| down_and_up([down, up].map(speed)));
     // Without an Rx Connect Speed the line is symmetric (RFC 2661 §4.4.4).
     let up = Some(info.rx_bits_per_second)
         .filter(|up| *up > 0)
@@ -212,7 +212,7 @@ fn access(info: &SessionInfo, diagnosis: &Diagnosis) -> Lines {
     ]
 }
 
-fn both([down, up]: [String; 2]) -> String {
+fn down_and_up([down, up]: [String; 2]) -> String {
     format!("{down} down, {up} up")
 }
 
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn the_line_and_every_drop_counter_are_shown() {
+    fn details_show_the_access_line_and_every_drop_counter() {
         let dropped = ["source_address", "rate_up"].map(|reason| DropCount {
             reason: reason.to_owned(),
             packets: 2,

@@ -17,7 +17,7 @@ pub enum Order {
 }
 
 impl Order {
-    fn of(self, info: &SessionInfo) -> u64 {
+    fn sort_key(self, info: &SessionInfo) -> u64 {
         let rates = [info.rx_rate_bits_per_second, info.tx_rate_bits_per_second];
         match self {
             Self::Rate => rates.into_iter().flatten().sum(),
@@ -44,18 +44,18 @@ impl Ranking {
     pub fn add(&mut self, info: SessionInfo) {
         self.best.push(info);
         if self.best.len() > self.wanted.saturating_mul(2) {
-            self.cut();
+            self.sort_and_truncate();
         }
     }
 
     /// Returns the top sessions in descending order.
     pub fn finish(mut self) -> Vec<SessionInfo> {
-        self.cut();
+        self.sort_and_truncate();
         self.best
     }
 
-    fn cut(&mut self) {
-        self.best.sort_by_key(|info| Reverse(self.order.of(info)));
+    fn sort_and_truncate(&mut self) {
+        self.best.sort_by_key(|info| Reverse(self.order.sort_key(info)));
         self.best.truncate(self.wanted);
     }
 }

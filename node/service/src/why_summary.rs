@@ -87,7 +87,7 @@ pub struct Explanation {
 impl Explanation {
     /// Summarizes a node's report for the search text `who`.
     pub fn new(who: &str, report: WhyReport, clock: Clock) -> Self {
-        let story = tell(who, &report, clock);
+        let story = summarize(who, &report, clock);
         Self { story, report }
     }
 }
@@ -117,7 +117,7 @@ impl Story {
 }
 
 /// Summarizes a node's report for the search text `who`.
-fn tell(who: &str, report: &WhyReport, clock: Clock) -> Story {
+fn summarize(who: &str, report: &WhyReport, clock: Clock) -> Story {
     // Check for a pseudowire first, because its calls can look like several subscribers. An online subscriber
     // with the same name takes precedence.
     let is_pseudowire =
@@ -127,17 +127,17 @@ fn tell(who: &str, report: &WhyReport, clock: Clock) -> Story {
         .as_ref()
         .filter(|_| report.sessions.iter().all(is_pseudowire))
     {
-        return pseudowire::tell(wire, report, clock);
+        return pseudowire::summarize(wire, report, clock);
     }
     if report.subscribers_total > 1 {
-        return several(who, report, clock);
+        return summarize_several_matches(who, report, clock);
     }
     let mut story = match (report.sessions.first(), &report.site, report.past.first()) {
-        (Some(session), _, _) if is_online(session) => return online(session, report, clock),
-        (_, Some(site), _) => return site_down(site, report),
-        (Some(session), None, _) => connecting(session, report, clock),
-        (None, None, Some(newest)) => offline(newest, report, clock),
-        (None, None, None) => unknown(who, report, clock),
+        (Some(session), _, _) if is_online(session) => return summarize_online(session, report, clock),
+        (_, Some(site), _) => return summarize_site_down(site, report),
+        (Some(session), None, _) => summarize_connecting(session, report, clock),
+        (None, None, Some(newest)) => summarize_offline(newest, report, clock),
+        (None, None, None) => summarize_no_match(who, report, clock),
     };
     if let Some(other) = report.elsewhere.first() {
         let (user, ids) = (quoted(&other.user), ids(other));
@@ -145,10 +145,12 @@ fn tell(who: &str, report: &WhyReport, clock: Clock) -> Story {
             .notes
             .push(format!("{user} is online now in another session, {ids}."));
     }
-    story.notes.extend(hindrances(report).map(|finding| finding.text));
     story
         .notes
-        .extend(report.turned_away.iter().map(|lac| turned_away(lac, clock)));
+        .extend(node_problems(report).map(|finding| finding.text));
+    story
+        .notes
+        .extend(report.turned_away.iter().map(|lac| refused_lac_note(lac, clock)));
     story
 }
 
@@ -156,7 +158,7 @@ pub fn is_online(session: &SessionInfo) -> bool {
     matches!(session.state.as_str(), "open" | "forwarded")
 }
 
-fn several(who: &str, report: &WhyReport, clock: Clock) -> Story {
+fn summarize_several_matches(who: &str, report: &WhyReport, clock: Clock) -> Story {
     let at_least = if report.subscribers_more { "At least " } else { "" };
     let headline = format!(
         "{at_least}{} subscribers match \"{who}\":",
@@ -165,13 +167,13 @@ fn several(who: &str, report: &WhyReport, clock: Clock) -> Story {
     let listed = report
         .subscribers
         .iter()
-        .map(|subscriber| listed(subscriber, clock));
+        .map(|subscriber| subscriber_list_entry(subscriber, clock));
     let more = report
         .subscribers_total
         .saturating_sub(report.subscribers.len() as u64);
     let more = (more > 0).then(|| format!("  and {more} more"));
     let mut findings: Vec<Finding> = listed.chain(more).map(Finding::caveat).collect();
-    findings.extend(hindrances(report));
+    findings.extend(node_problems(report));
     findings.extend(
         report
             .past
@@ -182,7 +184,7 @@ fn several(who: &str, report: &WhyReport, clock: Clock) -> Story {
         let of_tunnels = session
             .diagnosis
             .iter()
-            .flat_map(|known| findings::of_tunnels(session, known));
+            .flat_map(|known| findings::check_tunnels(session, known));
         let new: Vec<Finding> = of_tunnels.filter(|finding| !findings.contains(finding)).collect();
         findings.extend(new);
     }
@@ -193,7 +195,7 @@ fn several(who: &str, report: &WhyReport, clock: Clock) -> Story {
     )
 }
 
-fn listed(subscriber: &Subscriber, clock: Clock) -> String {
+fn subscriber_list_entry(subscriber: &Subscriber, clock: Clock) -> String {
     let Subscriber {
         user,
         site,
@@ -216,7 +218,7 @@ fn listed(subscriber: &Subscriber, clock: Clock) -> String {
     format!("  {}{from} is {state}", name(site, user, line))
 }
 
-fn online(session: &SessionInfo, report: &WhyReport, clock: Clock) -> Story {
+fn summarize_online(session: &SessionInfo, report: &WhyReport, clock: Clock) -> Story {
     let since = report
         .now_unix_s
         .saturating_sub(session.connected_seconds.unwrap_or_default());
@@ -233,14 +235,14 @@ fn online(session: &SessionInfo, report: &WhyReport, clock: Clock) -> Story {
         ),
         count => format!("{} is online and has {count} sessions.", session_name(session)),
     };
-    let mut findings: Vec<Finding> = hindrances(report).collect();
+    let mut findings: Vec<Finding> = node_problems(report).collect();
     findings.extend(
         report
             .sessions
             .iter()
-            .flat_map(|session| of_session(session, report, clock)),
+            .flat_map(|session| session_findings(session, report, clock)),
     );
-    findings.extend(disconnects(report));
+    findings.extend(repeated_disconnects(report));
     let failed = report
         .past
         .first()
@@ -279,9 +281,9 @@ fn online(session: &SessionInfo, report: &WhyReport, clock: Clock) -> Story {
 }
 
 /// Returns the findings for one of a subscriber's sessions.
-fn of_session(session: &SessionInfo, report: &WhyReport, clock: Clock) -> Vec<Finding> {
+fn session_findings(session: &SessionInfo, report: &WhyReport, clock: Clock) -> Vec<Finding> {
     let mut findings = match is_online(session) {
-        true => findings::of(session),
+        true => findings::check_session(session),
         false => vec![Finding::caveat(format!(
             "The call is still negotiating; phase: {}.",
             phase(session).0
@@ -302,7 +304,7 @@ fn line_quality(session: &SessionInfo) -> Option<&LineQuality> {
     session.diagnosis.as_ref()?.quality.as_deref()
 }
 
-fn hindrances(report: &WhyReport) -> impl Iterator<Item = Finding> {
+fn node_problems(report: &WhyReport) -> impl Iterator<Item = Finding> {
     let finding = |text| {
         Finding::fault(
             format!("The LNS has a problem: {text}."),
@@ -314,7 +316,7 @@ fn hindrances(report: &WhyReport) -> impl Iterator<Item = Finding> {
 }
 
 /// Reports a line that has disconnected repeatedly within the last day.
-fn disconnects(report: &WhyReport) -> Option<Finding> {
+fn repeated_disconnects(report: &WhyReport) -> Option<Finding> {
     let is_recent =
         |call: &&PastCall| call.online_seconds.is_some() && call.over_unix_s + DAY_S >= report.now_unix_s;
     let lost: Vec<&PastCall> = report
@@ -344,7 +346,7 @@ fn phase(session: &SessionInfo) -> (&'static str, &'static str) {
     )
 }
 
-fn connecting(session: &SessionInfo, report: &WhyReport, clock: Clock) -> Story {
+fn summarize_connecting(session: &SessionInfo, report: &WhyReport, clock: Clock) -> Story {
     let (phase, if_stuck) = phase(session);
     let headline = format!(
         "{} is not online yet: the call has been negotiating for {}; phase: {phase}.",
@@ -360,7 +362,9 @@ fn connecting(session: &SessionInfo, report: &WhyReport, clock: Clock) -> Story 
             &it.remedy,
         )
     });
-    let mut findings: Vec<Finding> = problem.chain(findings::of_tunnels(session, &diagnosis)).collect();
+    let mut findings: Vec<Finding> = problem
+        .chain(findings::check_tunnels(session, &diagnosis))
+        .collect();
     let last = report
         .past
         .first()
@@ -390,7 +394,7 @@ fn connecting(session: &SessionInfo, report: &WhyReport, clock: Clock) -> Story 
     )
 }
 
-fn site_down(site: &SiteInfo, report: &WhyReport) -> Story {
+fn summarize_site_down(site: &SiteInfo, report: &WhyReport) -> Story {
     let name = quoted(&site.name);
     let headline = match site.state.as_str() {
         "called" => {
@@ -410,7 +414,7 @@ fn site_down(site: &SiteInfo, report: &WhyReport) -> Story {
             site.endpoint
         ),
     };
-    let mut findings: Vec<Finding> = hindrances(report).collect();
+    let mut findings: Vec<Finding> = node_problems(report).collect();
     let connecting = report.sessions.first().map(|session| {
         format!(
             "Phase: {}.",
@@ -453,7 +457,7 @@ fn outage(newest: &PastCall, report: &WhyReport, clock: Clock) -> Option<Finding
     })
 }
 
-fn offline(newest: &PastCall, report: &WhyReport, clock: Clock) -> Story {
+fn summarize_offline(newest: &PastCall, report: &WhyReport, clock: Clock) -> Story {
     let (who, when, cause) = (call_name(newest), clock.since(newest.over_unix_s), &newest.cause);
     let mut findings = unnamed_calls(report, clock);
     let is_quiet = findings.is_empty() && newest.over_unix_s + REDIAL_S <= report.now_unix_s;
@@ -515,7 +519,7 @@ fn unnamed_calls(report: &WhyReport, clock: Clock) -> Vec<Finding> {
     current.chain(past).collect()
 }
 
-fn unknown(who: &str, report: &WhyReport, clock: Clock) -> Story {
+fn summarize_no_match(who: &str, report: &WhyReport, clock: Clock) -> Story {
     let since = report.since_unix_s.map_or_else(
         || "this node has no records".to_owned(),
         |since| format!("records begin at {}", clock.at(since)),
@@ -532,7 +536,7 @@ fn unknown(who: &str, report: &WhyReport, clock: Clock) -> Story {
     }
 }
 
-fn turned_away(lac: &PastCall, clock: Clock) -> String {
+fn refused_lac_note(lac: &PastCall, clock: Clock) -> String {
     format!(
         "LAC {} ({}) was refused at {}: {}. {} Until this is fixed, its subscribers cannot connect.",
         if lac.lac.is_empty() {

@@ -10,31 +10,31 @@ use std::time::{Duration, Instant};
 
 use holdfast_cluster::NodeId;
 use holdfast_config::AggregateConfig;
-use holdfast_dataplane::rate::{AGGREGATES_MAX, Carried, Direction, FastAggregates};
+use holdfast_dataplane::rate::{AGGREGATES_MAX, AggregateBytes, Direction, XdpAggregates};
 use holdfast_management::api::{AggregateStatus, AggregateUse};
 use holdfast_runtime::members::topics::{Listener, Topic};
-use holdfast_runtime::table::Common;
+use holdfast_runtime::table::RuntimeHandles;
 
-use super::level_controller::{Governor, Load, Others};
+use super::level_controller::{LevelController, Load, PeerLoad};
 
 /// The time between two adjustments.
-const STEP: Duration = Duration::from_millis(25);
+const STEP_INTERVAL: Duration = Duration::from_millis(25);
 /// The time between two steps while no aggregate is configured.
-const IDLE_STEP: Duration = Duration::from_millis(100);
+const IDLE_STEP_INTERVAL: Duration = Duration::from_millis(100);
 /// A live member's report is used for this long after it arrives.
-const REPORT_LIFE: Duration = Duration::from_secs(1);
+const REPORT_MAX_AGE: Duration = Duration::from_secs(1);
 
 /// A member's traffic by the name of the aggregate, upstream and downstream. Idle aggregates are left out.
-type Report = HashMap<String, [Load; 2]>;
+type LoadReport = HashMap<String, [Load; 2]>;
 
 /// The arrival time of a report, and the encoded report.
-type Arrived = (Instant, Arc<[u8]>);
+type ReceivedReport = (Instant, Arc<[u8]>);
 
 /// The last report of each member.
 #[derive(Debug, Default)]
-struct Heard(Mutex<BTreeMap<NodeId, Arrived>>);
+struct PeerReports(Mutex<BTreeMap<NodeId, ReceivedReport>>);
 
-impl Listener for Heard {
+impl Listener for PeerReports {
     fn on_message(&self, from: NodeId, message: &[u8]) {
         let mut heard = self.0.lock().expect("nothing panics with the reports locked");
         heard.insert(from, (Instant::now(), message.into()));
@@ -43,35 +43,35 @@ impl Listener for Heard {
 
 /// One direction of an aggregate.
 #[derive(Debug)]
-struct Side {
-    governor: Governor,
+struct DirectionState {
+    governor: LevelController,
     bytes: u64,
 }
 
-struct Control {
-    common: Common,
-    heard: Arc<Heard>,
-    fast: Option<FastAggregates>,
+struct AggregateController {
+    common: RuntimeHandles,
+    heard: Arc<PeerReports>,
+    fast: Option<XdpAggregates>,
     /// The state of both directions, keyed by the aggregate's name and number.
-    sides: HashMap<(String, u8), [Side; 2]>,
+    sides: HashMap<(String, u8), [DirectionState; 2]>,
     /// The byte counters at the last step, indexed by aggregate number.
-    carried: Vec<[Carried; 2]>,
+    carried: Vec<[AggregateBytes; 2]>,
 }
 
 /// Handle of the control thread. Dropping the handle stops the thread.
 #[derive(Debug)]
-pub struct Thread {
+pub struct ControlThread {
     _keep: mpsc::Sender<()>,
 }
 
 /// Starts the thread. It must run before the node forwards packets, and until the node has stopped.
-pub fn start(common: Common) -> Thread {
+pub fn start(common: RuntimeHandles) -> ControlThread {
     let (keep, kept) = mpsc::channel();
-    let heard = Arc::<Heard>::default();
+    let heard = Arc::<PeerReports>::default();
     if let Some(members) = &common.members {
         members.topics().listen(Topic::Aggregates, heard.clone());
     }
-    let mut control = Control {
+    let mut control = AggregateController {
         common,
         heard,
         fast: None,
@@ -80,9 +80,13 @@ pub fn start(common: Common) -> Thread {
     };
     let run = move || {
         let mut last = Instant::now();
-        control.step(STEP);
+        control.step(STEP_INTERVAL);
         loop {
-            let pause = if control.sides.is_empty() { IDLE_STEP } else { STEP };
+            let pause = if control.sides.is_empty() {
+                IDLE_STEP_INTERVAL
+            } else {
+                STEP_INTERVAL
+            };
             if kept.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
                 return;
             }
@@ -93,17 +97,17 @@ pub fn start(common: Common) -> Thread {
         .name("aggregates".to_owned())
         .spawn(run);
     spawned.expect("a starting node can create threads");
-    Thread { _keep: keep }
+    ControlThread { _keep: keep }
 }
 
-impl Control {
+impl AggregateController {
     fn step(&mut self, elapsed: Duration) {
         let config = self.common.config.load_full();
         if config.aggregates.is_empty() && self.sides.is_empty() {
             return;
         }
         self.fast = self.fast.or_else(|| self.common.dataplane.fast()?.aggregates());
-        let (others, directory) = (self.others(), self.common.directory.clone());
+        let (others, directory) = (self.peer_reports(), self.common.directory.clone());
         let number_of = |aggregate: &AggregateConfig| directory.aggregates().number(&config, &aggregate.name);
         let keys = Vec::from_iter(
             config
@@ -117,15 +121,15 @@ impl Control {
         for ((_, number), _) in before {
             Direction::BOTH
                 .into_iter()
-                .for_each(|direction| self.set(number, direction, 0, 0));
+                .for_each(|direction| self.set_level(number, direction, 0, 0));
         }
-        let (mut report, mut status) = (Report::new(), Vec::new());
+        let (mut report, mut status) = (LoadReport::new(), Vec::new());
         for ((aggregate, (name, number)), sides) in config.aggregates.iter().zip(keys).zip(kept) {
-            let mut sides = sides.unwrap_or_else(|| self.begin(number, config.members.len()));
+            let mut sides = sides.unwrap_or_else(|| self.init_aggregate(number, config.members.len()));
             let loads = Direction::BOTH.map(|direction| {
-                let others = others.as_ref().map_or(Others::CutOff, |reports| {
+                let others = others.as_ref().map_or(PeerLoad::CutOff, |reports| {
                     let loads = reports.iter().filter_map(|report| report.get(&aggregate.name));
-                    Others::Heard(
+                    PeerLoad::Heard(
                         loads.map(|loads| loads[direction as usize]).sum(),
                         reports.len() + 1,
                     )
@@ -152,12 +156,12 @@ impl Control {
     }
 
     /// Returns the initial state of a new aggregate in a cluster with `nodes` members.
-    fn begin(&mut self, number: u8, nodes: usize) -> [Side; 2] {
+    fn init_aggregate(&mut self, number: u8, nodes: usize) -> [DirectionState; 2] {
         Direction::BOTH.map(|direction| {
             // Discard the bytes that an earlier aggregate with this number has counted.
-            self.take_carried(number, direction);
-            Side {
-                governor: Governor::new(nodes),
+            self.take_forwarded_bytes(number, direction);
+            DirectionState {
+                governor: LevelController::new(nodes),
                 bytes: 0,
             }
         })
@@ -168,17 +172,17 @@ impl Control {
         &mut self,
         (number, aggregate): (u8, &AggregateConfig),
         direction: Direction,
-        side: &mut Side,
+        side: &mut DirectionState,
         elapsed: Duration,
-        others: Others,
+        others: PeerLoad,
     ) -> Load {
-        let Carried { all, held } = self.take_carried(number, direction);
+        let AggregateBytes { all, held } = self.take_forwarded_bytes(number, direction);
         side.bytes += all;
         let (own, rate) = (
             side.governor.load(elapsed, all, held),
             [aggregate.rate_up, aggregate.rate_down][direction as usize],
         );
-        self.set(
+        self.set_level(
             number,
             direction,
             side.governor.step(elapsed, rate, own, others),
@@ -188,7 +192,7 @@ impl Control {
     }
 
     /// Returns the bytes that the slow path and the fast path have forwarded since the last call.
-    fn take_carried(&mut self, number: u8, direction: Direction) -> Carried {
+    fn take_forwarded_bytes(&mut self, number: u8, direction: Direction) -> AggregateBytes {
         let mut now = self
             .common
             .directory
@@ -199,13 +203,13 @@ impl Control {
             .all
             .wrapping_add(self.fast.map_or(0, |fast| fast.carried(number, direction)));
         let before = std::mem::replace(&mut self.carried[usize::from(number)][direction as usize], now);
-        Carried {
+        AggregateBytes {
             all: now.all.wrapping_sub(before.all),
             held: now.held.wrapping_sub(before.held),
         }
     }
 
-    fn set(&self, number: u8, direction: Direction, level: u64, overhead: u8) {
+    fn set_level(&self, number: u8, direction: Direction, level: u64, overhead: u8) {
         self.common
             .directory
             .aggregates()
@@ -217,7 +221,7 @@ impl Control {
     }
 
     /// Returns the reports of the other live members, or `None` if this node cannot reach a majority.
-    fn others(&self) -> Option<Vec<Report>> {
+    fn peer_reports(&self) -> Option<Vec<LoadReport>> {
         let Some(members) = &self.common.members else {
             return Some(Vec::new());
         };
@@ -233,7 +237,7 @@ impl Control {
             .clone();
         let current = heard
             .iter()
-            .filter(|(node, (at, _))| members.is_alive(**node) && at.elapsed() < REPORT_LIFE);
+            .filter(|(node, (at, _))| members.is_alive(**node) && at.elapsed() < REPORT_MAX_AGE);
         Some(
             current
                 .filter_map(|(_, (_, report))| serde_json::from_slice(report).ok())
@@ -242,7 +246,7 @@ impl Control {
     }
 }
 
-fn status_of(aggregate: &AggregateConfig, sides: &[Side; 2], is_cut_off: bool) -> AggregateStatus {
+fn status_of(aggregate: &AggregateConfig, sides: &[DirectionState; 2], is_cut_off: bool) -> AggregateStatus {
     let [up, down] = sides.each_ref().map(|side| AggregateUse {
         limit_bits_per_second: side.governor.limit(),
         used_bits_per_second: side.governor.used(),

@@ -19,11 +19,11 @@ const DAMPING: f64 = 0.4;
 /// the level is biased.
 const REPAYMENT_S: f64 = 0.5;
 /// Excess that cannot be compensated decays within about this many seconds.
-const FORGETTING_S: f64 = 5.0;
+const DEBT_DECAY_S: f64 = 5.0;
 /// The nodes' values for the excess converge to their mean within about this many seconds. The values differ
 /// after traffic has moved between nodes, because a node then counts that traffic twice or not at all until
 /// the next reports arrive.
-const AGREEMENT_S: f64 = 0.25;
+const DEBT_CONVERGENCE_S: f64 = 0.25;
 /// The largest excess and the largest credit, in seconds of traffic at the rate limit.
 const DEBT_MAX_S: f64 = 1.0;
 const CREDIT_MAX_S: f64 = 0.025;
@@ -31,7 +31,7 @@ const CREDIT_MAX_S: f64 = 0.025;
 const AVERAGE_S: f64 = 1.0;
 /// The aggregate is the bottleneck if it throttles sessions while it carries at least this fraction of its
 /// rate limit.
-const FULL: f64 = 0.8;
+const SATURATION_THRESHOLD: f64 = 0.8;
 
 /// The traffic measured in one step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -62,7 +62,7 @@ impl Sum for Load {
 
 /// The load that the other members have reported.
 #[derive(Clone, Copy, Debug)]
-pub enum Others {
+pub enum PeerLoad {
     /// The total traffic of the other members, and the number of nodes including this one.
     Heard(Load, usize),
     /// The node cannot reach a majority.
@@ -71,7 +71,7 @@ pub enum Others {
 
 /// Computes the level for one direction of one aggregate.
 #[derive(Debug)]
-pub struct Governor {
+pub struct LevelController {
     /// In bit/s per unit of weight.
     level: f64,
     /// The bits forwarded in excess of the rate limit.
@@ -85,7 +85,7 @@ pub struct Governor {
     limit: f64,
 }
 
-impl Governor {
+impl LevelController {
     /// Creates the controller for one node of a cluster with `nodes` members.
     pub fn new(nodes: usize) -> Self {
         Self {
@@ -115,11 +115,11 @@ impl Governor {
 
     /// Returns the new level for an aggregate that is limited to `rate` bit/s. Rate and level are 0 if the
     /// aggregate only counts traffic.
-    pub fn step(&mut self, elapsed: Duration, rate: u64, own: Load, others: Others) -> u64 {
+    pub fn step(&mut self, elapsed: Duration, rate: u64, own: Load, others: PeerLoad) -> u64 {
         let (seconds, rate) = (elapsed.as_secs_f64(), rate as f64);
         let all = match others {
-            Others::Heard(load, _) => [own, load].into_iter().sum(),
-            Others::CutOff => own,
+            PeerLoad::Heard(load, _) => [own, load].into_iter().sum(),
+            PeerLoad::CutOff => own,
         };
         let newest = (seconds / AVERAGE_S).min(1.0);
         self.own_average += newest * (own.used - self.own_average);
@@ -131,11 +131,11 @@ impl Governor {
                 (self.level, self.debt) = (f64::MAX, 0.0);
                 return 0;
             }
-            Others::Heard(_, nodes) => {
+            PeerLoad::Heard(_, nodes) => {
                 let unused = (rate - self.average).max(0.0);
                 self.last_share = (self.own_average + unused / nodes as f64) / rate.max(self.average);
             }
-            Others::CutOff => self.limit = (rate * self.last_share).max(LEVEL_MIN).min(rate),
+            PeerLoad::CutOff => self.limit = (rate * self.last_share).max(LEVEL_MIN).min(rate),
         }
         self.adjust(seconds, all);
         self.level as u64
@@ -153,14 +153,15 @@ impl Governor {
 
     /// The level, if the aggregate is the bottleneck.
     pub fn share(&self) -> Option<u64> {
-        let is_full = self.average >= FULL * self.limit && self.held_average >= self.limit / 100.0;
+        let is_full =
+            self.average >= SATURATION_THRESHOLD * self.limit && self.held_average >= self.limit / 100.0;
         (self.limit > 0.0 && is_full).then_some(self.level as u64)
     }
 
     fn adjust(&mut self, seconds: f64, all: Load) {
         let (limit, level) = (self.limit, self.level.min(self.limit));
-        let debt = self.debt + (all.debt / all.nodes - self.debt) * (seconds / AGREEMENT_S).min(1.0);
-        let debt = debt + (all.used - limit - debt / FORGETTING_S) * seconds;
+        let debt = self.debt + (all.debt / all.nodes - self.debt) * (seconds / DEBT_CONVERGENCE_S).min(1.0);
+        let debt = debt + (all.used - limit - debt / DEBT_DECAY_S) * seconds;
         self.debt = debt.clamp(-limit * CREDIT_MAX_S, limit * DEBT_MAX_S);
         let target = (limit - self.debt / REPAYMENT_S).max(limit / 2.0);
         // While no session is held back, only the direction is known. The step then grows with the error.
@@ -187,7 +188,7 @@ mod tests {
 
     /// A number of identical sessions on one node.
     #[derive(Clone, Copy)]
-    struct Group {
+    struct SessionGroup {
         node: usize,
         sessions: f64,
         weight: f64,
@@ -196,7 +197,7 @@ mod tests {
 
     /// Three nodes, whose reports take `delay` steps.
     struct Cluster {
-        governors: [Governor; 3],
+        governors: [LevelController; 3],
         levels: [f64; 3],
         reports: VecDeque<[Load; 3]>,
         cut_off: Option<usize>,
@@ -206,7 +207,7 @@ mod tests {
     impl Cluster {
         fn new(delay: usize) -> Self {
             Self {
-                governors: [3; 3].map(Governor::new),
+                governors: [3; 3].map(LevelController::new),
                 levels: [f64::MAX; 3],
                 reports: vec![Default::default(); delay].into(),
                 cut_off: None,
@@ -216,7 +217,7 @@ mod tests {
 
         /// Simulates `seconds` of traffic, and returns each group's average rate as a fraction of the
         /// aggregate's limit.
-        fn run(&mut self, seconds: usize, groups: &[Group]) -> Vec<f64> {
+        fn run(&mut self, seconds: usize, groups: &[SessionGroup]) -> Vec<f64> {
             let steps = seconds * STEPS_A_SECOND;
             let mut parts = vec![0.0; groups.len()];
             for _ in 0..steps {
@@ -241,16 +242,16 @@ mod tests {
             for (node, governor) in self.governors.iter_mut().enumerate() {
                 let reached = (0..3).filter(|other| *other != node && Some(*other) != self.cut_off);
                 let others = match self.cut_off == Some(node) {
-                    true => Others::CutOff,
-                    false => Others::Heard(reached.map(|other| heard[other]).sum(), 3),
+                    true => PeerLoad::CutOff,
+                    false => PeerLoad::Heard(reached.map(|other| heard[other]).sum(), 3),
                 };
                 self.levels[node] = governor.step(STEP, self.rate, loads[node], others) as f64;
             }
         }
     }
 
-    fn groups(nodes: [usize; 3]) -> Vec<Group> {
-        let group = |node, sessions, weight, demand| Group {
+    fn groups(nodes: [usize; 3]) -> Vec<SessionGroup> {
+        let group = |node, sessions, weight, demand| SessionGroup {
             node,
             sessions,
             weight,
@@ -272,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn the_sum_fits_and_is_shared_by_weight_wherever_the_traffic_is() {
+    fn total_meets_limit_and_is_shared_by_weight_across_nodes() {
         for delay in [1, 6] {
             let mut cluster = Cluster::new(delay);
             cluster.run(5, &[]);
@@ -294,10 +295,10 @@ mod tests {
     }
 
     #[test]
-    fn a_sudden_load_of_five_times_the_rate_is_paid_back() {
+    fn burst_of_five_times_the_limit_is_compensated() {
         let mut cluster = Cluster::new(1);
         cluster.run(5, &[]);
-        let burst = Group {
+        let burst = SessionGroup {
             node: 0,
             sessions: 500.0,
             weight: 1.0,
@@ -323,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_cut_off_keeps_its_last_share_and_the_others_take_over() {
+    fn isolated_node_keeps_its_last_share_and_others_use_the_full_rate() {
         let mut cluster = Cluster::new(1);
         cluster.run(10, &groups([0, 1, 2]));
         cluster.cut_off = Some(0);

@@ -9,25 +9,29 @@ use tokio::net::UdpSocket;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
 
-use super::{Call, Done, Failure, Output, Plan, Reason, Step};
+use super::{Call, CallOptions, CompletedStep, Failure, Output, Reason, Step};
 
 /// The largest possible datagram.
 const DATAGRAM_MAX: usize = 65_535;
 
 /// Places a call to `lns` from an ephemeral port, and hangs up again. Returns at most a few seconds after the
 /// timeout, SIGINT or SIGTERM. `tell` is called for each completed step. Returns `None` on success.
-pub async fn dial(lns: SocketAddr, plan: Plan, tell: impl FnMut(Done)) -> Option<Failure> {
+pub async fn dial(lns: SocketAddr, plan: CallOptions, tell: impl FnMut(CompletedStep)) -> Option<Failure> {
     let called = call(lns, plan, tell).await;
     called.unwrap_or_else(|error| {
         Some(Failure {
             step: Step::Tunnel,
-            reason: Reason::Unreachable(explain(lns, &error)),
+            reason: Reason::Unreachable(describe_socket_error(lns, &error)),
         })
     })
 }
 
 /// Runs the call. An `Err` is a local error that occurred before the call started.
-async fn call(lns: SocketAddr, plan: Plan, mut tell: impl FnMut(Done)) -> io::Result<Option<Failure>> {
+async fn call(
+    lns: SocketAddr,
+    plan: CallOptions,
+    mut tell: impl FnMut(CompletedStep),
+) -> io::Result<Option<Failure>> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
     let is_over_ip = plan
@@ -47,7 +51,7 @@ async fn call(lns: SocketAddr, plan: Plan, mut tell: impl FnMut(Done)) -> io::Re
             match output {
                 Output::Send(datagram) => {
                     if let Err(error) = socket.send(datagram.expose()).await {
-                        call.handle_unreachable(started.elapsed(), explain(lns, &error));
+                        call.handle_unreachable(started.elapsed(), describe_socket_error(lns, &error));
                     }
                 }
                 Output::Done(done) => tell(done),
@@ -61,7 +65,7 @@ async fn call(lns: SocketAddr, plan: Plan, mut tell: impl FnMut(Done)) -> io::Re
                     let start = if is_over_ip && lns.is_ipv4() { usize::from(buffer[0] & 0x0f) * 4 } else { 0 };
                     call.handle_input(started.elapsed(), &buffer[start.min(length)..length]);
                 }
-                Err(error) => call.handle_unreachable(started.elapsed(), explain(lns, &error)),
+                Err(error) => call.handle_unreachable(started.elapsed(), describe_socket_error(lns, &error)),
             },
             () = tokio::time::sleep_until(started + call.poll_timeout()) => {}
             _ = interrupt.recv() => call.hang_up(started.elapsed()),
@@ -92,7 +96,7 @@ fn connect_raw(lns: SocketAddr) -> io::Result<UdpSocket> {
     UdpSocket::from_std(socket.into())
 }
 
-fn explain(lns: SocketAddr, error: &io::Error) -> String {
+fn describe_socket_error(lns: SocketAddr, error: &io::Error) -> String {
     match error.kind() {
         ErrorKind::ConnectionRefused => format!("nothing is listening on UDP {lns} (ICMP port unreachable)"),
         _ => format!("cannot reach {lns}: {error}"),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdfast_dataplane::mppe::{Chain, Debt, HEADER, Receiver};
+use holdfast_dataplane::mppe::{HEADER, KeyChain, Receiver, SearchBudget};
 use holdfast_ppp::frame::{self, Frame};
 use holdfast_ppp::iana::protocol;
 use holdfast_ppp::mppe::Keys;
@@ -10,17 +10,17 @@ use holdfast_ppp::mppe::Keys;
 /// The keys of both directions.
 #[derive(Debug)]
 pub(super) struct Encryption {
-    send: Chain,
+    send: KeyChain,
     receiver: Receiver,
-    debt: Debt,
+    debt: SearchBudget,
 }
 
 impl Encryption {
     pub(super) fn new(keys: &Keys) -> Self {
         Self {
-            send: Chain::new(keys.send()),
-            receiver: Receiver::new(Chain::new(keys.receive())),
-            debt: Debt::default(),
+            send: KeyChain::new(keys.send()),
+            receiver: Receiver::new(KeyChain::new(keys.receive())),
+            debt: SearchBudget::default(),
         }
     }
 

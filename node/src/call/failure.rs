@@ -13,7 +13,7 @@ use holdfast_protocol::v3::iana::call_result as v3;
 use holdfast_protocol::{CallEnd, CloseReason};
 use holdfast_telemetry::logging::Escaped;
 
-use super::{ECHOES, Step};
+use super::{ECHOES_PER_TARGET, Step};
 
 /// The first error of a test call, and the step in which it occurred.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -137,35 +137,40 @@ impl fmt::Display for Reason {
             Self::Unknown(text) | Self::Unreachable(text) => f.write_str(text),
             Self::Silence(timeout) => write!(f, "timed out after {} s", timeout.as_secs_f64()),
             Self::Interrupted => f.write_str("interrupted"),
-            Self::Tunnel { end, has_secret } => tunnel(f, end, *has_secret),
+            Self::Tunnel { end, has_secret } => write_tunnel_close(f, end, *has_secret),
             Self::Call(CallEnd::Peer(None)) => f.write_str("the LNS ended the session with a malformed CDN"),
             Self::Call(CallEnd::Peer(Some(cdn))) => {
                 write!(f, "the LNS ended the session: ")?;
-                result(f, call_result_text(cdn.result.result), &cdn.result)?;
-                cdn.disconnect.iter().try_for_each(|cause| ppp_cause(f, cause))
+                write_result_code(f, call_result_text(cdn.result.result), &cdn.result)?;
+                cdn.disconnect
+                    .iter()
+                    .try_for_each(|cause| write_ppp_cause(f, cause))
             }
             Self::Call(CallEnd::Local(ours)) if ours.result == v3::UNSUPPORTED_TYPE => {
                 write!(f, "{}", Escaped(&ours.text))
             }
             Self::Call(CallEnd::Local(ours)) => {
                 write!(f, "protocol error in a message from the LNS: ")?;
-                result(f, call_result_text(ours.result), ours)
+                write_result_code(f, call_result_text(ours.result), ours)
             }
             Self::Call(CallEnd::Replaced) => f.write_str("the LNS reused the session ID for another call"),
-            Self::Link(failure) => link(f, failure),
+            Self::Link(failure) => write_link_failure(f, failure),
             Self::Lost { target, answered } => {
-                write!(f, "{target} answered {answered} of {ECHOES} echo requests")
+                write!(
+                    f,
+                    "{target} answered {answered} of {ECHOES_PER_TARGET} echo requests"
+                )
             }
         }
     }
 }
 
-fn tunnel(f: &mut fmt::Formatter<'_>, end: &CloseReason, has_secret: bool) -> fmt::Result {
+fn write_tunnel_close(f: &mut fmt::Formatter<'_>, end: &CloseReason, has_secret: bool) -> fmt::Result {
     match end {
         CloseReason::Peer(None) => f.write_str("the LNS ended the tunnel with a malformed StopCCN"),
         CloseReason::Peer(Some(theirs)) => {
             f.write_str("the LNS ended the tunnel: ")?;
-            result(f, stop_result_text(theirs.result), theirs)
+            write_result_code(f, stop_result_text(theirs.result), theirs)
         }
         CloseReason::Local(ours) if is_unauthorized(ours) && has_secret => {
             write!(
@@ -179,14 +184,14 @@ fn tunnel(f: &mut fmt::Formatter<'_>, end: &CloseReason, has_secret: bool) -> fm
         }
         CloseReason::Local(ours) => {
             f.write_str("protocol error in a message from the LNS: ")?;
-            result(f, stop_result_text(ours.result), ours)
+            write_result_code(f, stop_result_text(ours.result), ours)
         }
         CloseReason::NoAnswer | CloseReason::TieLost => f.write_str("the LNS stopped responding"),
     }
 }
 
 /// Writes a Result Code AVP, such as `general error, not enough resources (result 2, error 4) "full"`.
-fn result(f: &mut fmt::Formatter<'_>, text: &str, code: &ResultCode) -> fmt::Result {
+fn write_result_code(f: &mut fmt::Formatter<'_>, text: &str, code: &ResultCode) -> fmt::Result {
     f.write_str(text)?;
     let error = code.error.filter(|error| *error != error_code::NONE);
     if let Some(error) = error {
@@ -197,23 +202,23 @@ fn result(f: &mut fmt::Formatter<'_>, text: &str, code: &ResultCode) -> fmt::Res
         write!(f, ", error {error}")?;
     }
     f.write_char(')')?;
-    quoted(f, &code.text)
+    write_quoted(f, &code.text)
 }
 
 /// Writes a PPP disconnect cause, such as `, authentication failed (PPP cause 16)`.
-fn ppp_cause(f: &mut fmt::Formatter<'_>, cause: &DisconnectCause) -> fmt::Result {
+fn write_ppp_cause(f: &mut fmt::Formatter<'_>, cause: &DisconnectCause) -> fmt::Result {
     write!(f, ", {} (PPP cause {})", ppp_cause_text(cause.code), cause.code)?;
-    quoted(f, &cause.text)
+    write_quoted(f, &cause.text)
 }
 
-fn quoted(f: &mut fmt::Formatter<'_>, text: &[u8]) -> fmt::Result {
+fn write_quoted(f: &mut fmt::Formatter<'_>, text: &[u8]) -> fmt::Result {
     if text.is_empty() {
         return Ok(());
     }
     write!(f, " \"{}\"", Escaped(text))
 }
 
-fn link(f: &mut fmt::Formatter<'_>, failure: &ClientFailure) -> fmt::Result {
+fn write_link_failure(f: &mut fmt::Formatter<'_>, failure: &ClientFailure) -> fmt::Result {
     match failure {
         ClientFailure::Refused(text) if text.is_empty() => {
             f.write_str("the LNS rejected the login without giving a reason")
@@ -223,11 +228,11 @@ fn link(f: &mut fmt::Formatter<'_>, failure: &ClientFailure) -> fmt::Result {
             match ms_chap_error(text) {
                 Some((meaning, message)) => {
                     write!(f, ": {meaning}")?;
-                    quoted(f, message)
+                    write_quoted(f, message)
                 }
                 None => {
                     f.write_char(':')?;
-                    quoted(f, text)
+                    write_quoted(f, text)
                 }
             }
         }
@@ -353,12 +358,12 @@ mod tests {
 
     use super::*;
 
-    fn shown(step: Step, reason: Reason) -> String {
+    fn format_failure(step: Step, reason: Reason) -> String {
         Failure { step, reason }.to_string()
     }
 
     #[test]
-    fn codes_are_told_in_words() {
+    fn result_codes_are_shown_as_text() {
         let mut cdn = Cdn::new(ResultCode::with_error(2, 4, "full"));
         cdn.disconnect.push(DisconnectCause {
             code: 16,
@@ -367,14 +372,14 @@ mod tests {
             text: Vec::new(),
         });
         assert_eq!(
-            shown(Step::Session, Reason::Call(CallEnd::Peer(Some(Box::new(cdn))))),
+            format_failure(Step::Session, Reason::Call(CallEnd::Peer(Some(Box::new(cdn))))),
             "session failed: the LNS ended the session: general error, not enough resources (result 2, error 4) \"full\", \
              authentication failed (PPP cause 16); check the LNS's log for this call"
         );
     }
 
     #[test]
-    fn text_from_outside_is_escaped() {
+    fn text_from_the_peer_is_escaped() {
         let refused = |text: &[u8]| Reason::Link(ClientFailure::Refused(text.to_vec())).to_string();
         assert_eq!(
             refused(b"no\x1b[2J\n"),
@@ -392,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_of_ms_chap_are_understood() {
+    fn ms_chap_failure_codes_are_decoded() {
         let refused = |text: &[u8]| Reason::Link(ClientFailure::Refused(text.to_vec())).to_string();
         assert_eq!(
             refused(b"E=648 R=0 C=00 V=3 M=ask ada"),

@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_turned_round_is_a_reply() {
+    fn reflected_echo_request_parses_as_a_reply() {
         let (client, server) = (Ipv4Addr::new(100, 64, 0, 2), Ipv4Addr::new(100, 64, 0, 1));
         let mut packet = echo_request(client, server, 7, 9, 16);
         assert_eq!(checksum(&packet[..HEADER]), 0);

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use super::icmp::{echo_request, parse_echo_reply};
-use super::{Achievement, ECHOES};
+use super::{ECHOES_PER_TARGET, StepOutcome};
 
 /// The payload size of an echo request in bytes, as in ping(8).
 const PAYLOAD: usize = 56;
@@ -13,17 +13,17 @@ const PAYLOAD: usize = 56;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The delay from address assignment to the first echo request. The other nodes of a cluster learn of the
 /// session slightly later, and no real subscriber sends sooner.
-const START: Duration = Duration::from_millis(200);
+const START_DELAY: Duration = Duration::from_millis(200);
 /// How long to wait for the reply to the last echo request.
-const PATIENCE: Duration = Duration::from_secs(3);
+const LAST_REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The next action that the call must carry out for the pings.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Next {
+pub(super) enum PingAction {
     /// Send this IPv4 packet to the LNS.
     Send(Vec<u8>),
     /// Report the result for one target.
-    Done(Achievement),
+    Done(StepOutcome),
 }
 
 /// Pings all targets of one call in sequence.
@@ -55,7 +55,7 @@ impl Pings {
             targets: targets.into_iter().collect(),
             first_sequence: 1,
             echoes: Vec::new(),
-            due: now + START,
+            due: now + START_DELAY,
         }
     }
 
@@ -87,28 +87,33 @@ impl Pings {
     }
 
     /// Returns the next action. Call it after every input until it returns `None`.
-    pub(super) fn poll(&mut self, now: Duration) -> Option<Next> {
+    pub(super) fn poll(&mut self, now: Duration) -> Option<PingAction> {
         let target = *self.targets.front().filter(|_| self.due <= now)?;
         let sent = self.echoes.len() as u16;
-        if sent == ECHOES {
-            return Some(Next::Done(self.finish(now, target)));
+        if sent == ECHOES_PER_TARGET {
+            return Some(PingAction::Done(self.finish(now, target)));
         }
         self.echoes.push((now, None));
-        self.due = now + if sent + 1 == ECHOES { PATIENCE } else { INTERVAL };
+        self.due = now
+            + if sent + 1 == ECHOES_PER_TARGET {
+                LAST_REPLY_TIMEOUT
+            } else {
+                INTERVAL
+            };
         let sequence = self.first_sequence.wrapping_add(sent);
-        Some(Next::Send(echo_request(
+        Some(PingAction::Send(echo_request(
             self.own, target, self.id, sequence, PAYLOAD,
         )))
     }
 
-    fn finish(&mut self, now: Duration, target: Ipv4Addr) -> Achievement {
+    fn finish(&mut self, now: Duration, target: Ipv4Addr) -> StepOutcome {
         let answers: Vec<Duration> = self.echoes.drain(..).filter_map(|(_, answer)| answer).collect();
         self.targets.pop_front();
-        self.first_sequence = self.first_sequence.wrapping_add(ECHOES);
+        self.first_sequence = self.first_sequence.wrapping_add(ECHOES_PER_TARGET);
         self.due = now;
         let answered = answers.len() as u16;
         let sum: Duration = answers.into_iter().sum();
-        Achievement::Ping {
+        StepOutcome::Ping {
             target,
             answered,
             round_trip: sum.checked_div(answered.into()),
@@ -122,22 +127,22 @@ pub(super) mod tests {
 
     const OWN: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 9);
     const GATEWAY: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 1);
-    const SILENT: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
+    const UNRESPONSIVE: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 
     /// Runs the pings to completion. `GATEWAY` replies after 5 ms, and other targets do not reply.
-    fn play(targets: &[Ipv4Addr]) -> (Vec<Achievement>, Duration) {
+    fn run_pings(targets: &[Ipv4Addr]) -> (Vec<StepOutcome>, Duration) {
         let mut now = Duration::ZERO;
         let mut pings = Pings::new(now, OWN, 7, targets.iter().copied());
         let mut done = Vec::new();
         while let Some(due) = pings.poll_timeout() {
             now = now.max(due);
             match pings.poll(now).expect("it was due") {
-                Next::Send(packet) if packet[16..20] == GATEWAY.octets() => {
+                PingAction::Send(packet) if packet[16..20] == GATEWAY.octets() => {
                     now += Duration::from_millis(5);
-                    pings.handle_packet(now, &answer(packet));
+                    pings.handle_packet(now, &reply_to_echo(packet));
                 }
-                Next::Send(_) => {}
-                Next::Done(achievement) => done.push(achievement),
+                PingAction::Send(_) => {}
+                PingAction::Done(achievement) => done.push(achievement),
             }
         }
         (done, now)
@@ -145,7 +150,7 @@ pub(super) mod tests {
 
     /// Turns an echo request into its reply. The ICMP type changes from 8 to 0, so the checksum's high byte
     /// increases by 8.
-    pub(in crate::call) fn answer(mut packet: Vec<u8>) -> Vec<u8> {
+    pub(in crate::call) fn reply_to_echo(mut packet: Vec<u8>) -> Vec<u8> {
         let (source, target) = (packet[12..16].to_vec(), packet[16..20].to_vec());
         packet[12..16].copy_from_slice(&target);
         packet[16..20].copy_from_slice(&source);
@@ -157,38 +162,44 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn who_answers_is_asked_without_a_pause_and_who_is_silent_is_given_up() {
-        let (done, took) = play(&[GATEWAY, SILENT]);
-        let answered = Achievement::Ping {
+    fn reply_triggers_next_ping_and_unresponsive_target_times_out() {
+        let (done, took) = run_pings(&[GATEWAY, UNRESPONSIVE]);
+        let answered = StepOutcome::Ping {
             target: GATEWAY,
             answered: 3,
             round_trip: Some(Duration::from_millis(5)),
         };
-        let silent = Achievement::Ping {
-            target: SILENT,
+        let silent = StepOutcome::Ping {
+            target: UNRESPONSIVE,
             answered: 0,
             round_trip: None,
         };
         assert_eq!(done, [answered, silent]);
-        assert_eq!(took, START + Duration::from_millis(15) + INTERVAL * 2 + PATIENCE);
+        assert_eq!(
+            took,
+            START_DELAY + Duration::from_millis(15) + INTERVAL * 2 + LAST_REPLY_TIMEOUT
+        );
     }
 
     #[test]
-    fn the_answer_to_another_echo_does_not_count() {
+    fn reply_to_another_echo_request_is_ignored() {
         let mut pings = Pings::new(Duration::ZERO, OWN, 7, [GATEWAY]);
-        let Some(Next::Send(packet)) = pings.poll(START) else {
+        let Some(PingAction::Send(packet)) = pings.poll(START_DELAY) else {
             panic!("nothing is sent");
         };
         for (own, target, id, sequence) in [
             (OWN, GATEWAY, 8, 1),
             (OWN, GATEWAY, 7, 2),
-            (OWN, SILENT, 7, 1),
-            (SILENT, GATEWAY, 7, 1),
+            (OWN, UNRESPONSIVE, 7, 1),
+            (UNRESPONSIVE, GATEWAY, 7, 1),
         ] {
-            pings.handle_packet(START, &answer(echo_request(own, target, id, sequence, 0)));
+            pings.handle_packet(
+                START_DELAY,
+                &reply_to_echo(echo_request(own, target, id, sequence, 0)),
+            );
             assert_eq!(pings.echoes[0].1, None, "{own} {target} {id} {sequence}");
         }
-        pings.handle_packet(START, &answer(packet));
+        pings.handle_packet(START_DELAY, &reply_to_echo(packet));
         assert_eq!(pings.echoes[0].1, Some(Duration::ZERO));
     }
 }

@@ -19,13 +19,13 @@ use holdfast_protocol::{
 };
 
 use super::encryption::Encryption;
-use super::ping::{Next, Pings};
-use super::{Achievement, Done, ECHOES, Failure, Plan, Reason, Step};
+use super::ping::{PingAction, Pings};
+use super::{CallOptions, CompletedStep, ECHOES_PER_TARGET, Failure, Reason, Step, StepOutcome};
 
 /// How long to wait for the LNS during PPP termination, and again during tunnel teardown.
-const FAREWELL: Duration = Duration::from_secs(3);
+const TEARDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 /// The connect speed reported to the LNS, in bit/s.
-const SPEED: u32 = 100_000_000;
+const CONNECT_SPEED: u32 = 100_000_000;
 
 /// An output of the state machine. The driver drains the outputs after every input.
 #[derive(Debug)]
@@ -33,14 +33,14 @@ pub enum Output {
     /// A datagram to send to the LNS. It is a secret because a PAP request contains the password.
     Send(Secret),
     /// A step has completed.
-    Done(Done),
+    Done(CompletedStep),
     /// The call has ended. `None` means success.
     Over(Option<Failure>),
 }
 
 /// The progress of the teardown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Ending {
+enum TeardownPhase {
     /// PPP is being terminated.
     Link,
     /// CDN and StopCCN have been sent.
@@ -51,7 +51,7 @@ enum Ending {
 /// The state machine of one test call.
 #[derive(Debug)]
 pub struct Call {
-    plan: Plan,
+    plan: CallOptions,
     random: Random,
     connection: Connection,
     /// The local session ID.
@@ -69,14 +69,14 @@ pub struct Call {
     since: Duration,
     has_ipv6: bool,
     deadline: Duration,
-    ending: Option<Ending>,
+    ending: Option<TeardownPhase>,
     failure: Option<Failure>,
     outputs: VecDeque<Output>,
 }
 
 impl Call {
     /// Starts the call. `seed` must come from the system's random number generator.
-    pub fn dial(now: Duration, plan: Plan, seed: impl Into<Seed>) -> Self {
+    pub fn dial(now: Duration, plan: CallOptions, seed: impl Into<Seed>) -> Self {
         let mut random = Random::new(seed);
         let [a, b, c, d, ..] = random.block();
         let tunnel = TunnelId::new(u16::from_be_bytes([a, b]) | 1).expect("odd");
@@ -122,7 +122,7 @@ impl Call {
             failure: None,
             outputs: VecDeque::new(),
         };
-        call.settle(now);
+        call.process_events(now);
         call
     }
 
@@ -150,11 +150,11 @@ impl Call {
         if now >= self.deadline {
             match self.ending {
                 None => self.fail(now, Reason::Silence(self.plan.timeout)),
-                Some(Ending::Link) => self.end_tunnel(now),
-                Some(Ending::Tunnel | Ending::Over) => self.finish(),
+                Some(TeardownPhase::Link) => self.end_tunnel(now),
+                Some(TeardownPhase::Tunnel | TeardownPhase::Over) => self.finish(),
             }
         }
-        self.settle(now);
+        self.process_events(now);
     }
 
     /// Handles a datagram received from the LNS's address.
@@ -163,7 +163,7 @@ impl Call {
             Some(_) => self.handle_v3(now, datagram),
             None => self.handle_v2(now, datagram),
         }
-        self.settle(now);
+        self.process_events(now);
     }
 
     fn transport(&self) -> Transport {
@@ -182,8 +182,8 @@ impl Call {
         match (transport.session_id(datagram), format) {
             (None, _) => {
                 let message = datagram.get(control_start(transport)..).unwrap_or_default();
-                // Over IP, this socket also gets the packets of other connections, and its own if the LNS is on this host.
-                // The connection drops those that have another ID.
+                // Over IP, this socket also gets the packets of other connections, and its own if the LNS is
+                // on this host. The connection drops those that have another ID.
                 if v3::Opening::of(message).is_none() {
                     let _ = self.connection.handle_input(now, message);
                 }
@@ -217,14 +217,14 @@ impl Call {
     pub fn handle_unreachable(&mut self, now: Duration, text: String) {
         if self.step == Step::Tunnel {
             self.fail(now, Reason::Unreachable(text));
-            self.settle(now);
+            self.process_events(now);
         }
     }
 
     /// Ends the call at the user's request.
     pub fn hang_up(&mut self, now: Duration) {
         self.fail(now, Reason::Interrupted);
-        self.settle(now);
+        self.process_events(now);
     }
 
     fn handle_frame(&mut self, now: Duration, payload: &[u8]) {
@@ -246,7 +246,7 @@ impl Call {
     }
 
     /// Processes all pending events of the tunnel, the PPP client and the pings.
-    fn settle(&mut self, now: Duration) {
+    fn process_events(&mut self, now: Duration) {
         loop {
             while let Some(event) = self.connection.poll_extended_event() {
                 match event {
@@ -276,7 +276,7 @@ impl Call {
                 break;
             }
         }
-        if self.ending == Some(Ending::Tunnel) && self.is_tunnel_over() {
+        if self.ending == Some(TeardownPhase::Tunnel) && self.is_tunnel_closed() {
             self.finish();
         }
     }
@@ -293,7 +293,7 @@ impl Call {
 
     /// Returns whether the LNS has closed the tunnel, has acknowledged our StopCCN, or never assigned a
     /// tunnel ID.
-    fn is_tunnel_over(&self) -> bool {
+    fn is_tunnel_closed(&self) -> bool {
         let progress = self.connection.progress();
         matches!(self.connection.state(), State::Idle | State::Closed)
             || progress.acknowledged == progress.queued
@@ -307,7 +307,7 @@ impl Call {
                 self.advance(
                     now,
                     Step::Session,
-                    Some(Achievement::Tunnel {
+                    Some(StepOutcome::Tunnel {
                         lns,
                         is_v3: self.connection.control().is_some(),
                     }),
@@ -316,7 +316,7 @@ impl Call {
                 let _ = match self.plan.outgoing.clone() {
                     Some(number) => {
                         self.connection
-                            .place_outgoing_call(now, self.session, self.request(number))
+                            .place_outgoing_call(now, self.session, self.build_ocrq(number))
                     }
                     None => {
                         let random = u128::from_be_bytes(self.random.block()) as u64;
@@ -324,7 +324,7 @@ impl Call {
                         self.connection.place_pseudowire(
                             now,
                             self.session,
-                            self.offer(),
+                            self.build_incoming_call(),
                             wire.unwrap_or_default(),
                         )
                     }
@@ -347,15 +347,15 @@ impl Call {
                         .tunnel
                         .map(|tunnel| (tunnel.get().into(), peer.get().into())),
                 };
-                let ids = ids.map(|(tunnel, session)| Achievement::Session { tunnel, session });
+                let ids = ids.map(|(tunnel, session)| StepOutcome::Session { tunnel, session });
                 self.advance(now, Step::Link, ids);
                 let client = Client::dial(now, self.plan.login.clone(), self.random.block());
                 self.client.insert(client).accept_mppe();
             }
-            Event::CallClosed { reason, .. } => self.lose_session(now, Reason::Call(reason)),
+            Event::CallClosed { reason, .. } => self.handle_session_closed(now, Reason::Call(reason)),
             Event::Closed(end) => {
                 let has_secret = self.plan.secret.is_some();
-                self.lose_session(now, Reason::Tunnel { end, has_secret });
+                self.handle_session_closed(now, Reason::Tunnel { end, has_secret });
             }
             Event::Finished
             | Event::CallRequested { .. }
@@ -366,12 +366,12 @@ impl Call {
         }
     }
 
-    fn request(&self, called_number: Vec<u8>) -> Ocrq {
+    fn build_ocrq(&self, called_number: Vec<u8>) -> Ocrq {
         Ocrq {
             assigned_session_id: self.session,
             call_serial: 1,
             minimum_bps: 0,
-            maximum_bps: SPEED,
+            maximum_bps: CONNECT_SPEED,
             bearer_type: bearer::DIGITAL | bearer::ANALOG,
             framing_type: framing::SYNCHRONOUS | framing::ASYNCHRONOUS,
             called_number,
@@ -379,7 +379,7 @@ impl Call {
         }
     }
 
-    fn offer(&self) -> Dial {
+    fn build_incoming_call(&self) -> Dial {
         let icrq = Icrq {
             assigned_session_id: self.session,
             call_serial: 1,
@@ -391,7 +391,7 @@ impl Call {
             vendor_avps: Vec::new(),
         };
         let iccn = Iccn {
-            tx_speed: SPEED,
+            tx_speed: CONNECT_SPEED,
             framing_type: framing::SYNCHRONOUS,
             ..Iccn::default()
         };
@@ -404,9 +404,9 @@ impl Call {
 
     /// Handles the end of the session on the LNS. PPP stops without a Terminate-Request, because it has no
     /// peer any more.
-    fn lose_session(&mut self, now: Duration, reason: Reason) {
+    fn handle_session_closed(&mut self, now: Duration, reason: Reason) {
         (self.peer, self.client, self.pings) = (None, None, None);
-        if self.ending != Some(Ending::Link) {
+        if self.ending != Some(TeardownPhase::Link) {
             return self.fail(now, reason);
         }
         if let Some(failure) = self.failure.as_mut().filter(|failure| failure.is_unexplained()) {
@@ -420,7 +420,7 @@ impl Call {
             ClientEvent::Frame(frame) => self.send_frame(frame.expose()),
             ClientEvent::LinkUp if self.step == Step::Link => self.advance(now, Step::Authentication, None),
             ClientEvent::Authenticated(method) if self.step == Step::Authentication => {
-                self.advance(now, Step::Address, Some(Achievement::Authentication(method)));
+                self.advance(now, Step::Address, Some(StepOutcome::Authentication(method)));
             }
             ClientEvent::Ipv4 { own, server } if self.step == Step::Address => {
                 self.encryption = self
@@ -428,7 +428,7 @@ impl Call {
                     .as_ref()
                     .and_then(Client::mppe_keys)
                     .map(|keys| Encryption::new(&keys));
-                let reached = Achievement::Address { own, gateway: server };
+                let reached = StepOutcome::Address { own, gateway: server };
                 self.advance(now, Step::Ping, Some(reached));
                 self.start_pings(now, own, server);
             }
@@ -436,7 +436,7 @@ impl Call {
                 self.has_ipv6 = true;
                 let [a, b, c, d, e, f, g, h] = id;
                 let own = Ipv6Addr::from([0xfe, 0x80, 0, 0, 0, 0, 0, 0, a, b, c, d, e, f, g, h]);
-                self.report(now, Achievement::Ipv6(own));
+                self.report(now, StepOutcome::Ipv6(own));
             }
             // The LNS may renegotiate PPP. These steps have then already been reported.
             ClientEvent::LinkUp
@@ -482,23 +482,23 @@ impl Call {
         }
         // The LNS is not required to send its address. Without it there is nothing to ping.
         if targets.is_empty() {
-            return self.end(now);
+            return self.start_teardown(now);
         }
         self.pings = Some(Pings::new(now, own, u16::from_be_bytes([a, b]), targets));
     }
 
-    fn handle_ping(&mut self, now: Duration, next: Next) {
+    fn handle_ping(&mut self, now: Duration, next: PingAction) {
         match next {
-            Next::Send(packet) => {
+            PingAction::Send(packet) => {
                 let frame = match &mut self.encryption {
                     Some(encryption) => encryption.encrypt(protocol::IPV4, &packet),
                     None => frame::encode(protocol::IPV4, &packet),
                 };
                 self.send_frame(&frame);
             }
-            Next::Done(result) => {
-                if let Achievement::Ping { target, answered, .. } = result
-                    && answered < ECHOES
+            PingAction::Done(result) => {
+                if let StepOutcome::Ping { target, answered, .. } = result
+                    && answered < ECHOES_PER_TARGET
                 {
                     // The remaining targets are still pinged, because their results help to locate the fault.
                     self.failure.get_or_insert(Failure {
@@ -508,22 +508,22 @@ impl Call {
                 }
                 self.report(now, result);
                 if self.pings.as_ref().is_some_and(Pings::is_finished) {
-                    self.end(now);
+                    self.start_teardown(now);
                 }
             }
         }
     }
 
-    fn advance(&mut self, now: Duration, next: Step, reached: Option<Achievement>) {
+    fn advance(&mut self, now: Duration, next: Step, reached: Option<StepOutcome>) {
         self.step = next;
         if let Some(what) = reached {
             self.report(now, what);
         }
     }
 
-    fn report(&mut self, now: Duration, what: Achievement) {
+    fn report(&mut self, now: Duration, what: StepOutcome) {
         let took = now.saturating_sub(std::mem::replace(&mut self.since, now));
-        self.outputs.push_back(Output::Done(Done { what, took }));
+        self.outputs.push_back(Output::Done(CompletedStep { what, took }));
     }
 
     /// Records the first failure and starts the teardown. Later failures, and failures during the teardown,
@@ -532,17 +532,17 @@ impl Call {
         if self.ending.is_none() {
             let step = self.step;
             self.failure.get_or_insert(Failure { step, reason });
-            self.end(now);
+            self.start_teardown(now);
         }
     }
 
     /// Starts a clean teardown: first PPP, then the session and the tunnel.
-    fn end(&mut self, now: Duration) {
+    fn start_teardown(&mut self, now: Duration) {
         self.pings = None;
         match &mut self.client {
             Some(client) => {
-                self.ending = Some(Ending::Link);
-                self.deadline = now + FAREWELL;
+                self.ending = Some(TeardownPhase::Link);
+                self.deadline = now + TEARDOWN_TIMEOUT;
                 client.hang_up(now);
             }
             None => self.end_tunnel(now),
@@ -550,11 +550,11 @@ impl Call {
     }
 
     fn end_tunnel(&mut self, now: Duration) {
-        if matches!(self.ending, Some(Ending::Tunnel | Ending::Over)) {
+        if matches!(self.ending, Some(TeardownPhase::Tunnel | TeardownPhase::Over)) {
             return;
         }
-        self.ending = Some(Ending::Tunnel);
-        self.deadline = now + FAREWELL;
+        self.ending = Some(TeardownPhase::Tunnel);
+        self.deadline = now + TEARDOWN_TIMEOUT;
         self.client = None;
         // The session or the tunnel may already be closed.
         let cdn = Cdn::new(ResultCode::new(call_result::LOSS_OF_CARRIER));
@@ -564,8 +564,8 @@ impl Call {
     }
 
     fn finish(&mut self) {
-        if self.ending != Some(Ending::Over) {
-            self.ending = Some(Ending::Over);
+        if self.ending != Some(TeardownPhase::Over) {
+            self.ending = Some(TeardownPhase::Over);
             self.outputs.push_back(Output::Over(self.failure.take()));
         }
     }

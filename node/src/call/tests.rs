@@ -14,7 +14,7 @@ use holdfast_protocol::message::{Cdn, Message};
 use holdfast_protocol::{Connection, Event, Refusal, Secret, SessionId, Settings, State, TunnelId};
 use proptest::prelude::*;
 
-use super::ping::tests::answer;
+use super::ping::tests::reply_to_echo;
 use super::*;
 
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 1);
@@ -22,8 +22,8 @@ const ADDRESS: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 9);
 const TUNNEL: TunnelId = TunnelId::new(0x0102).expect("not zero");
 const SESSION: SessionId = SessionId::new(3).expect("not zero");
 
-fn plan() -> Plan {
-    Plan {
+fn default_options() -> CallOptions {
+    CallOptions {
         host_name: b"lac".to_vec(),
         secret: None,
         login: Login::new(*b"ada", holdfast_ppp::Secret::new(*b"hunter2")).expect("short"),
@@ -37,7 +37,7 @@ fn plan() -> Plan {
 
 /// How the LNS behaves.
 #[derive(Clone, Debug, Default)]
-struct Manner {
+struct LnsBehaviour {
     secret: Option<&'static str>,
     refuses_tunnels: bool,
     refuses_calls: bool,
@@ -46,16 +46,16 @@ struct Manner {
     alive: Option<Ipv4Addr>,
 }
 
-fn friendly() -> Manner {
-    Manner {
+fn working_lns() -> LnsBehaviour {
+    LnsBehaviour {
         password: "hunter2",
         alive: Some(GATEWAY),
-        ..Manner::default()
+        ..LnsBehaviour::default()
     }
 }
 
-struct Lns {
-    manner: Manner,
+struct MockLns {
+    manner: LnsBehaviour,
     tunnel: Option<Connection>,
     link: Option<Link>,
     caller: Option<SessionId>,
@@ -64,8 +64,8 @@ struct Lns {
     out: Vec<Vec<u8>>,
 }
 
-impl Lns {
-    fn new(manner: Manner) -> Self {
+impl MockLns {
+    fn new(manner: LnsBehaviour) -> Self {
         Self {
             manner,
             tunnel: None,
@@ -82,14 +82,14 @@ impl Lns {
                 Some(tunnel) => tunnel.handle_input(now, datagram).expect("in order"),
                 // The client acknowledges the StopCCN that refused its tunnel.
                 None if packet.is_zlb() => {}
-                None => self.take_tunnel(now, packet.body),
+                None => self.handle_sccrq(now, packet.body),
             },
             Packet::Data(data) => self.handle_frame(now, data.payload),
         }
-        self.settle(now);
+        self.process_events(now);
     }
 
-    fn take_tunnel(&mut self, now: Duration, body: &[u8]) {
+    fn handle_sccrq(&mut self, now: Duration, body: &[u8]) {
         let context = Context {
             secret: None,
             permissive: false,
@@ -128,7 +128,7 @@ impl Lns {
                 .as_ref()
                 .map(|a| &a[..])
         {
-            let packet = answer(frame.information.to_vec());
+            let packet = reply_to_echo(frame.information.to_vec());
             self.send_frame(&frame::encode(protocol::IPV4, &packet));
         }
     }
@@ -139,7 +139,7 @@ impl Lns {
         self.out.extend(DataHeader::short(ids.0, ids.1).message(frame));
     }
 
-    fn settle(&mut self, now: Duration) {
+    fn process_events(&mut self, now: Duration) {
         let Some(mut tunnel) = self.tunnel.take() else {
             return;
         };
@@ -210,23 +210,23 @@ impl Lns {
 }
 
 /// A test call and its LNS, connected without packet loss.
-struct World {
+struct Fixture {
     now: Duration,
     call: Call,
-    lns: Lns,
-    done: Vec<Achievement>,
+    lns: MockLns,
+    done: Vec<StepOutcome>,
     over: Option<Option<Failure>>,
     /// The datagrams that the call has received from the LNS.
     heard: Vec<Vec<u8>>,
 }
 
-impl World {
-    fn new(plan: Plan, manner: Manner) -> Self {
+impl Fixture {
+    fn new(plan: CallOptions, manner: LnsBehaviour) -> Self {
         let now = Duration::from_secs(1);
         Self {
             now,
             call: Call::dial(now, plan, 1),
-            lns: Lns::new(manner),
+            lns: MockLns::new(manner),
             done: Vec::new(),
             over: None,
             heard: Vec::new(),
@@ -253,7 +253,7 @@ impl World {
     }
 
     /// Runs the call to its end, and returns the failure message, if any.
-    fn play(&mut self) -> Option<String> {
+    fn run_to_end(&mut self) -> Option<String> {
         loop {
             self.exchange();
             if let Some(failure) = &self.over {
@@ -265,38 +265,41 @@ impl World {
     }
 }
 
-fn failure(plan: Plan, manner: Manner) -> String {
-    World::new(plan, manner).play().expect("a failure")
+fn failure(plan: CallOptions, manner: LnsBehaviour) -> String {
+    Fixture::new(plan, manner).run_to_end().expect("a failure")
 }
 
 #[test]
-fn a_good_call_goes_through_every_step_and_ends_in_order() {
+fn successful_call_completes_every_step_and_closes_cleanly() {
     let secret = Some(Secret::new("s"));
-    let mut world = World::new(
-        Plan { secret, ..plan() },
-        Manner {
+    let mut world = Fixture::new(
+        CallOptions {
+            secret,
+            ..default_options()
+        },
+        LnsBehaviour {
             secret: Some("s"),
-            ..friendly()
+            ..working_lns()
         },
     );
-    assert_eq!(world.play(), None);
+    assert_eq!(world.run_to_end(), None);
     let expected = [
-        Achievement::Tunnel {
+        StepOutcome::Tunnel {
             lns: b"lns".to_vec(),
             is_v3: false,
         },
-        Achievement::Session {
+        StepOutcome::Session {
             tunnel: TUNNEL.get().into(),
             session: SESSION.get().into(),
         },
-        Achievement::Authentication(Some(AuthMethod::Pap)),
-        Achievement::Address {
+        StepOutcome::Authentication(Some(AuthMethod::Pap)),
+        StepOutcome::Address {
             own: ADDRESS,
             gateway: Some(GATEWAY),
         },
-        Achievement::Ping {
+        StepOutcome::Ping {
             target: GATEWAY,
-            answered: ECHOES,
+            answered: ECHOES_PER_TARGET,
             round_trip: Some(Duration::ZERO),
         },
     ];
@@ -307,57 +310,57 @@ fn a_good_call_goes_through_every_step_and_ends_in_order() {
 }
 
 #[test]
-fn every_refusal_is_told_with_its_step() {
-    let with_secret = || Plan {
+fn each_rejection_is_reported_with_its_step() {
+    let with_secret = || CallOptions {
         secret: Some(Secret::new("s")),
-        ..plan()
+        ..default_options()
     };
     for (plan, manner, expected) in [
         (
-            plan(),
-            Manner {
+            default_options(),
+            LnsBehaviour {
                 refuses_tunnels: true,
-                ..friendly()
+                ..working_lns()
             },
             "tunnel failed: the LNS ended the tunnel: not authorized (result 4) \"unknown LAC\"",
         ),
         (
             with_secret(),
-            Manner {
+            LnsBehaviour {
                 secret: Some("other"),
-                ..friendly()
+                ..working_lns()
             },
             "tunnel failed: the LNS did not prove that it knows the tunnel secret",
         ),
         (
-            plan(),
-            Manner {
+            default_options(),
+            LnsBehaviour {
                 secret: Some("s"),
-                ..friendly()
+                ..working_lns()
             },
             "tunnel failed: the LNS requires a tunnel secret, but none was given",
         ),
         (
-            plan(),
-            Manner {
+            default_options(),
+            LnsBehaviour {
                 refuses_calls: true,
-                ..friendly()
+                ..working_lns()
             },
             "session failed: the LNS ended the session: general error, not enough resources (result 2, error 4) \"full\"",
         ),
         (
-            plan(),
-            Manner {
+            default_options(),
+            LnsBehaviour {
                 password: "hunter3",
-                ..friendly()
+                ..working_lns()
             },
             "authentication failed: the LNS rejected the login: \"no such user\"",
         ),
         (
-            plan(),
-            Manner {
+            default_options(),
+            LnsBehaviour {
                 alive: None,
-                ..friendly()
+                ..working_lns()
             },
             "ping failed: 100.64.0.1 answered 0 of 3 echo requests",
         ),
@@ -368,11 +371,17 @@ fn every_refusal_is_told_with_its_step() {
 }
 
 #[test]
-fn one_silent_target_is_a_failure_and_the_others_are_pinged_all_the_same() {
+fn unresponsive_target_fails_the_call_but_others_are_still_pinged() {
     let silent = Ipv4Addr::new(192, 0, 2, 1);
     let targets = vec![silent, GATEWAY];
-    let mut world = World::new(Plan { targets, ..plan() }, friendly());
-    let said = world.play().expect("a failure");
+    let mut world = Fixture::new(
+        CallOptions {
+            targets,
+            ..default_options()
+        },
+        working_lns(),
+    );
+    let said = world.run_to_end().expect("a failure");
     assert!(
         said.starts_with("ping failed: 192.0.2.1 answered 0 of 3"),
         "{said}"
@@ -381,9 +390,9 @@ fn one_silent_target_is_a_failure_and_the_others_are_pinged_all_the_same() {
     assert!(
         matches!(
             last,
-            Achievement::Ping {
+            StepOutcome::Ping {
                 target: GATEWAY,
-                answered: ECHOES,
+                answered: ECHOES_PER_TARGET,
                 ..
             }
         ),
@@ -393,48 +402,57 @@ fn one_silent_target_is_a_failure_and_the_others_are_pinged_all_the_same() {
 }
 
 #[test]
-fn a_call_that_is_interrupted_ends_in_order() {
+fn interrupted_call_closes_cleanly() {
     let targets = vec![Ipv4Addr::new(192, 0, 2, 1)];
-    let mut world = World::new(Plan { targets, ..plan() }, friendly());
+    let mut world = Fixture::new(
+        CallOptions {
+            targets,
+            ..default_options()
+        },
+        working_lns(),
+    );
     world.exchange();
     assert_eq!(world.over, None, "it waits for the echo");
     world.call.hang_up(world.now);
-    assert_eq!(world.play().as_deref(), Some("ping failed: interrupted"));
+    assert_eq!(world.run_to_end().as_deref(), Some("ping failed: interrupted"));
     assert_eq!(world.lns.ends, ["link", "call", "tunnel"]);
 }
 
 #[test]
-fn an_lns_that_ends_ppp_is_heard_out() {
+fn call_waits_for_the_cdn_after_the_lns_terminates_ppp() {
     let targets = vec![Ipv4Addr::new(192, 0, 2, 1)];
-    let plan = Plan { targets, ..plan() };
+    let plan = CallOptions {
+        targets,
+        ..default_options()
+    };
     for says_why in [true, false] {
-        let mut world = World::new(plan.clone(), friendly());
+        let mut world = Fixture::new(plan.clone(), working_lns());
         world.exchange();
         let link = world.lns.link.as_mut().expect("a link");
         link.close(world.now, Cause::SessionTimeout);
         link.handle_timeout(world.now);
-        world.lns.settle(world.now);
+        world.lns.process_events(world.now);
         world.exchange();
         assert_eq!(world.over, None, "it waits for the CDN");
         if says_why {
             let tunnel = world.lns.tunnel.as_mut().expect("a tunnel");
             let cdn = Cdn::new(ResultCode::new(3));
             tunnel.close_call(world.now, SESSION, cdn).expect("a call");
-            world.lns.settle(world.now);
+            world.lns.process_events(world.now);
         }
         let expected = match says_why {
             true => "ping failed: the LNS ended the session: administrative reasons (result 3)",
             false => "ping failed: the LNS ended PPP",
         };
-        let said = world.play().expect("a failure");
+        let said = world.run_to_end().expect("a failure");
         assert!(said.starts_with(expected), "{said}");
         assert_eq!(world.lns.ends.last(), Some(&"tunnel"));
     }
 }
 
 /// Starts a new call and feeds it `heard`, the first datagrams that the LNS sent in a successful call.
-fn after(heard: &[Vec<u8>]) -> World {
-    let mut world = World::new(plan(), friendly());
+fn replay_datagrams(heard: &[Vec<u8>]) -> Fixture {
+    let mut world = Fixture::new(default_options(), working_lns());
     for datagram in heard {
         world.call.handle_input(world.now, datagram);
     }
@@ -442,24 +460,30 @@ fn after(heard: &[Vec<u8>]) -> World {
 }
 
 /// Returns the datagrams that the LNS sends in a successful call.
-fn good_call() -> Vec<Vec<u8>> {
-    let mut world = World::new(plan(), friendly());
-    assert_eq!(world.play(), None);
+fn record_successful_call() -> Vec<Vec<u8>> {
+    let mut world = Fixture::new(default_options(), working_lns());
+    assert_eq!(world.run_to_end(), None);
     world.heard
 }
 
 #[test]
-fn an_lns_that_falls_silent_does_not_keep_the_call() {
-    let heard = good_call();
+fn call_times_out_if_the_lns_stops_responding_at_any_step() {
+    let heard = record_successful_call();
     for count in 0..heard.len() {
-        let mut world = after(&heard[..count]);
+        let mut world = replay_datagrams(&heard[..count]);
         let started = world.now;
         let (mut was_pinged, mut over) = (false, None);
         while over.is_none() {
             match world.call.poll_output() {
                 Some(Output::Over(failure)) => over = Some(failure),
                 Some(Output::Done(done)) => {
-                    was_pinged |= matches!(done.what, Achievement::Ping { answered: ECHOES, .. });
+                    was_pinged |= matches!(
+                        done.what,
+                        StepOutcome::Ping {
+                            answered: ECHOES_PER_TARGET,
+                            ..
+                        }
+                    );
                 }
                 Some(Output::Send(_)) => {}
                 None => {
@@ -468,7 +492,7 @@ fn an_lns_that_falls_silent_does_not_keep_the_call() {
                 }
             }
         }
-        let limit = plan().timeout + Duration::from_secs(6);
+        let limit = default_options().timeout + Duration::from_secs(6);
         assert!(world.now - started <= limit, "after {count} datagrams");
         let is_good = over == Some(None);
         assert_eq!(is_good, was_pinged, "after {count} datagrams: {over:?}");
@@ -476,26 +500,32 @@ fn an_lns_that_falls_silent_does_not_keep_the_call() {
 }
 
 #[test]
-fn an_unreachable_address_matters_until_the_lns_has_answered() {
-    let mut world = World::new(plan(), friendly());
+fn unreachable_error_is_fatal_only_before_the_tunnel_is_up() {
+    let mut world = Fixture::new(default_options(), working_lns());
     world
         .call
         .handle_unreachable(world.now, "nobody listens".to_owned());
-    let said = world.play().expect("a failure");
+    let said = world.run_to_end().expect("a failure");
     assert!(
         said.starts_with("tunnel failed: nobody listens; check that"),
         "{said}"
     );
 
     let targets = vec![Ipv4Addr::new(192, 0, 2, 1)];
-    let mut world = World::new(Plan { targets, ..plan() }, friendly());
+    let mut world = Fixture::new(
+        CallOptions {
+            targets,
+            ..default_options()
+        },
+        working_lns(),
+    );
     world.exchange();
     world
         .call
         .handle_unreachable(world.now, "nobody listens".to_owned());
     assert!(
         world
-            .play()
+            .run_to_end()
             .expect("a failure")
             .starts_with("ping failed: 192.0.2.1")
     );
@@ -505,12 +535,12 @@ proptest! {
     /// Replays a successful call up to a random point, then delivers corrupted copies of the LNS's datagrams
     /// at random intervals.
     #[test]
-    fn whatever_the_lns_sends_never_panics(
+    fn corrupted_datagrams_from_the_lns_never_cause_a_panic(
         good in 0..100_usize,
         damaged in proptest::collection::vec((0..100_usize, 0..60_usize, any::<u8>(), 0..3_000_u64), 1..40),
     ) {
-        static HEARD: LazyLock<Vec<Vec<u8>>> = LazyLock::new(good_call);
-        let mut world = after(&HEARD[..good % HEARD.len()]);
+        static HEARD: LazyLock<Vec<Vec<u8>>> = LazyLock::new(record_successful_call);
+        let mut world = replay_datagrams(&HEARD[..good % HEARD.len()]);
         for (index, at, value, pause) in damaged {
             let mut datagram = HEARD[index % HEARD.len()].clone();
             let at = at % datagram.len();

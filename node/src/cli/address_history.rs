@@ -18,8 +18,8 @@ pub fn show(node: &NodeArgs, address: &str, at_unix_s: u64, json: bool) -> Resul
             names::printable(address)
         ))
     })?;
-    let Reply::Holder(report) = query::ask(node, Request::Holder { address, at_unix_s })? else {
-        return Err(query::unexpected());
+    let Reply::Holder(report) = query::request_reply(node, Request::Holder { address, at_unix_s })? else {
+        return Err(query::unexpected_reply());
     };
     if json {
         return output::print_json(&report);
@@ -172,34 +172,25 @@ mod tests {
     use super::*;
 
     /// 2026-12-24 18:00:05 UTC
-    const THEN: i64 = 1_798_135_205;
+    const SAMPLE_TIME: i64 = 1_798_135_205;
     /// 2026-10-25 01:00:00 UTC
-    const END_OF_SUMMER: i64 = 1_792_890_000;
+    const END_OF_DST: i64 = 1_792_890_000;
 
     fn berlin(time: OffsetDateTime) -> UtcOffset {
-        UtcOffset::from_hms(
-            if time.unix_timestamp() < END_OF_SUMMER {
-                2
-            } else {
-                1
-            },
-            0,
-            0,
-        )
-        .unwrap()
+        UtcOffset::from_hms(if time.unix_timestamp() < END_OF_DST { 2 } else { 1 }, 0, 0).unwrap()
     }
 
     fn parsed(text: &str) -> Result<i64, String> {
         parse(
             text,
-            OffsetDateTime::from_unix_timestamp(THEN + 12 * 3_600).unwrap(),
+            OffsetDateTime::from_unix_timestamp(SAMPLE_TIME + 12 * 3_600).unwrap(),
             berlin,
         )
         .map(OffsetDateTime::unix_timestamp)
     }
 
     #[test]
-    fn times_are_read_as_abuse_reports_have_them() {
+    fn time_formats_of_abuse_reports_are_parsed() {
         let same = [
             "19:00:05",
             "2026-12-24 19:00:05",
@@ -213,12 +204,8 @@ mod tests {
             "@1798135205",
         ];
         same.iter()
-            .for_each(|text| assert_eq!(parsed(text), Ok(THEN), "{text}"));
-        assert_eq!(
-            parsed("2026-10-24 03:00"),
-            Ok(END_OF_SUMMER - 86_400),
-            "summer time"
-        );
+            .for_each(|text| assert_eq!(parsed(text), Ok(SAMPLE_TIME), "{text}"));
+        assert_eq!(parsed("2026-10-24 03:00"), Ok(END_OF_DST - 86_400), "summer time");
         assert!(
             parsed("2026-10-25 02:30")
                 .unwrap_err()
@@ -240,17 +227,17 @@ mod tests {
     }
 
     #[test]
-    fn a_time_before_the_history_is_unknown_and_not_free() {
+    fn address_before_history_start_is_unknown_rather_than_unassigned() {
         let report = |since: i64| HolderReport {
-            at_unix_s: THEN as u64,
+            at_unix_s: SAMPLE_TIME as u64,
             since_unix_s: Some(since as u64),
             ..HolderReport::default()
         };
         let headline = |since| lines([192, 0, 2, 9].into(), &report(since), berlin).remove(0);
         assert_eq!(
-            headline(THEN - 9),
+            headline(SAMPLE_TIME - 9),
             "No session in this node's call history had 192.0.2.9 at 2026-12-24 19:00:05+01:00."
         );
-        assert!(headline(THEN + 9).starts_with("It is not known"));
+        assert!(headline(SAMPLE_TIME + 9).starts_with("It is not known"));
     }
 }

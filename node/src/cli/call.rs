@@ -19,7 +19,9 @@ use serde_json::{Value, json};
 use tokio::runtime::Builder;
 
 use super::{CliError, output, password};
-use crate::call::{self, Achievement, Done, ECHOES, Failure, MAX_TARGETS, Plan, Reason, Step};
+use crate::call::{
+    self, CallOptions, CompletedStep, ECHOES_PER_TARGET, Failure, MAX_TARGETS, Reason, Step, StepOutcome,
+};
 
 /// The largest value of `--timeout`.
 const TIMEOUT_MAX: Duration = Duration::from_secs(600);
@@ -32,7 +34,7 @@ const NAME_MAX: usize = 64;
 pub struct CallArgs {
     /// Address or DNS name of the LNS; the default port is 1701
     #[arg(value_name = "ADDRESS[:PORT]")]
-    lns: Lns,
+    lns: LnsEndpoint,
     /// Log in with this user name
     #[arg(long, value_name = "NAME")]
     user: String,
@@ -66,12 +68,12 @@ pub struct CallArgs {
 
 /// The IP address or DNS name of the LNS, and its port.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Lns {
+struct LnsEndpoint {
     host: String,
     port: u16,
 }
 
-impl FromStr for Lns {
+impl FromStr for LnsEndpoint {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
@@ -117,13 +119,13 @@ fn parse_timeout(text: &str) -> Result<Duration, String> {
 /// Places the test call and prints its steps. Fails if any step fails.
 pub fn run(args: CallArgs) -> Result<(), CliError> {
     let (lns, json) = (args.lns.clone(), args.json);
-    let plan = plan(args)?;
+    let plan = build_call_options(args)?;
     let runtime = Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| CliError::Failure(error.to_string()))?;
     let mut steps = Vec::new();
     let mut shown = Ok(());
     let failure = runtime.block_on(async {
-        let address = match look_up(&lns, plan.timeout).await {
+        let address = match resolve_lns(&lns, plan.timeout).await {
             Ok(address) => address,
             Err(failure) => return Some(failure),
         };
@@ -152,20 +154,21 @@ pub fn run(args: CallArgs) -> Result<(), CliError> {
     }
 }
 
-fn plan(args: CallArgs) -> Result<Plan, CliError> {
+fn build_call_options(args: CallArgs) -> Result<CallOptions, CliError> {
     if args.ping.len() > MAX_TARGETS {
         return Err(CliError::Usage(format!(
             "--ping can be given at most {MAX_TARGETS} times"
         )));
     }
-    let secret = password::given(args.secret_file.as_deref(), "HOLDFAST_CALL_SECRET")?;
+    let secret = password::from_file_or_env(args.secret_file.as_deref(), "HOLDFAST_CALL_SECRET")?;
     let has_secret = secret.as_ref().is_some_and(|secret| !secret.is_empty());
     let v3 = args
         .v3
-        .dialling(&args.user, has_secret, args.outgoing.is_some())?;
-    let password = match password::given(args.password_file.as_deref(), "HOLDFAST_CALL_PASSWORD")? {
+        .into_dial_settings(&args.user, has_secret, args.outgoing.is_some())?;
+    let password = match password::from_file_or_env(args.password_file.as_deref(), "HOLDFAST_CALL_PASSWORD")?
+    {
         Some(password) => Some(password),
-        None => password::ask(&format!("Password for {}: ", Escaped(args.user.as_bytes())))?,
+        None => password::read_from_terminal(&format!("Password for {}: ", Escaped(args.user.as_bytes())))?,
     };
     let password = password.ok_or_else(|| {
         let text = "no password given; use --password-file, or set HOLDFAST_CALL_PASSWORD";
@@ -173,7 +176,7 @@ fn plan(args: CallArgs) -> Result<Plan, CliError> {
     })?;
     let login = Login::new(args.user, holdfast_ppp::Secret::new(password));
     let secret = secret.filter(|secret| !secret.is_empty()).map(Secret::new);
-    Ok(Plan {
+    Ok(CallOptions {
         v3,
         host_name: args.host_name.into_bytes(),
         secret,
@@ -186,7 +189,7 @@ fn plan(args: CallArgs) -> Result<Plan, CliError> {
 }
 
 /// Resolves the LNS's name. Prefers the first IPv4 address, because most LNSs listen on IPv4.
-async fn look_up(lns: &Lns, timeout: Duration) -> Result<SocketAddr, Failure> {
+async fn resolve_lns(lns: &LnsEndpoint, timeout: Duration) -> Result<SocketAddr, Failure> {
     let found = tokio::time::timeout(timeout, tokio::net::lookup_host((lns.host.as_str(), lns.port))).await;
     let found = found.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
     let found = found.map(|addresses| {
@@ -214,37 +217,37 @@ fn method_name(method: AuthMethod) -> &'static str {
 }
 
 /// Formats a step as a line of text with its name, result and duration.
-fn as_line(done: &Done) -> String {
+fn as_line(done: &CompletedStep) -> String {
     let (name, text) = match &done.what {
-        Achievement::Tunnel { lns, is_v3 } => {
+        StepOutcome::Tunnel { lns, is_v3 } => {
             let version = if *is_v3 { " in L2TPv3" } else { "" };
             (
                 "tunnel",
                 format!("established with \"{}\"{version}", Escaped(lns)),
             )
         }
-        Achievement::Session { tunnel, session } => ("session", format!("{tunnel}/{session} at the LNS")),
-        Achievement::Authentication(None) => ("authentication", "not requested by the LNS".to_owned()),
-        Achievement::Authentication(Some(method)) => (
+        StepOutcome::Session { tunnel, session } => ("session", format!("{tunnel}/{session} at the LNS")),
+        StepOutcome::Authentication(None) => ("authentication", "not requested by the LNS".to_owned()),
+        StepOutcome::Authentication(Some(method)) => (
             "authentication",
             format!("accepted with {}", method_name(*method)),
         ),
-        Achievement::Address { own, gateway: None } => {
+        StepOutcome::Address { own, gateway: None } => {
             ("address", format!("{own}; the LNS did not send its own address"))
         }
-        Achievement::Address {
+        StepOutcome::Address {
             own,
             gateway: Some(gateway),
         } => ("address", format!("{own}, gateway {gateway}")),
-        Achievement::Ipv6(own) => ("IPv6", own.to_string()),
-        Achievement::Ping {
+        StepOutcome::Ipv6(own) => ("IPv6", own.to_string()),
+        StepOutcome::Ping {
             target,
             answered,
             round_trip,
         } => {
             let trip = round_trip.map(|trip| format!(", round trip {}", milliseconds(trip)));
             let text = format!(
-                "{target} answered {answered} of {ECHOES}{}",
+                "{target} answered {answered} of {ECHOES_PER_TARGET}{}",
                 trip.unwrap_or_default()
             );
             ("ping", text)
@@ -257,29 +260,29 @@ fn milliseconds(time: Duration) -> String {
     format!("{:.1} ms", time.as_secs_f64() * 1e3)
 }
 
-fn as_json(done: &Done) -> Value {
+fn as_json(done: &CompletedStep) -> Value {
     let mut step = match &done.what {
-        Achievement::Tunnel { lns, is_v3 } => {
+        StepOutcome::Tunnel { lns, is_v3 } => {
             json!({"step": "tunnel", "lns": names::text(lns), "version": if *is_v3 { 3 } else { 2 }})
         }
-        Achievement::Session { tunnel, session } => {
+        StepOutcome::Session { tunnel, session } => {
             json!({"step": "session", "tunnel_id": tunnel, "session_id": session})
         }
-        Achievement::Authentication(method) => {
+        StepOutcome::Authentication(method) => {
             json!({"step": "authentication", "method": method.map(method_name)})
         }
-        Achievement::Address { own, gateway } => {
+        StepOutcome::Address { own, gateway } => {
             json!({"step": "address", "address": own, "gateway": gateway})
         }
-        Achievement::Ipv6(own) => json!({"step": "ipv6", "address": own}),
-        Achievement::Ping {
+        StepOutcome::Ipv6(own) => json!({"step": "ipv6", "address": own}),
+        StepOutcome::Ping {
             target,
             answered,
             round_trip,
         } => json!({
             "step": "ping",
             "address": target,
-            "sent": ECHOES,
+            "sent": ECHOES_PER_TARGET,
             "answered": answered,
             "round_trip_seconds": round_trip.map(|trip| trip.as_secs_f64()),
         }),
@@ -301,7 +304,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_lns_is_an_address_or_a_name() {
+    fn lns_endpoint_parses_from_an_address_or_a_dns_name() {
         for (text, host, port) in [
             ("192.0.2.1", "192.0.2.1", 1701),
             ("192.0.2.1:1702", "192.0.2.1", 1702),
@@ -311,15 +314,15 @@ mod tests {
             ("lns.example:1702", "lns.example", 1702),
         ] {
             let host = host.to_owned();
-            assert_eq!(text.parse(), Ok(Lns { host, port }), "{text}");
+            assert_eq!(text.parse(), Ok(LnsEndpoint { host, port }), "{text}");
         }
         for text in ["", ":1701", "lns:", "lns:0", "lns:x", "a:b:c", "192.0.2.1:70000"] {
-            assert!(text.parse::<Lns>().is_err(), "{text}");
+            assert!(text.parse::<LnsEndpoint>().is_err(), "{text}");
         }
     }
 
     #[test]
-    fn times_are_bounded() {
+    fn timeout_must_be_between_one_second_and_ten_minutes() {
         assert_eq!(parse_timeout("30s"), Ok(Duration::from_secs(30)));
         assert!(parse_timeout("10m").is_ok());
         assert!(parse_timeout("999ms").is_err() && parse_timeout("601s").is_err());
@@ -327,9 +330,9 @@ mod tests {
     }
 
     #[test]
-    fn a_name_from_outside_is_escaped() {
-        let done = Done {
-            what: Achievement::Tunnel {
+    fn host_name_from_the_peer_is_escaped() {
+        let done = CompletedStep {
+            what: StepOutcome::Tunnel {
                 lns: b"a\n\x1b[2J".to_vec(),
                 is_v3: false,
             },

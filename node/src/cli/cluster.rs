@@ -19,8 +19,8 @@ use std::str::FromStr;
 use clap::{Args, Subcommand};
 use holdfast_cluster::NodeId;
 use holdfast_config::{MemberAddress, PAIR_LIMITS, STANDARD_PEER_PORT, is_cluster_id};
-use holdfast_management::api::{ClusterOrder, Request};
-use holdfast_runtime::peers::certificate_authority::{Authority, Validity};
+use holdfast_management::api::{ClusterOperation, Request};
+use holdfast_runtime::peers::certificate_authority::{CertificateAuthority, Validity};
 use holdfast_runtime::peers::credentials;
 use holdfast_runtime::peers::revocation::Fingerprint;
 use rand::RngExt;
@@ -59,20 +59,20 @@ pub enum ClusterCommand {
     /// Move all tunnels of a node to the other nodes
     ///
     /// Sessions stay connected. The command returns when the handover is complete.
-    Drain(OfNode),
+    Drain(MemberCommandArgs),
     /// Move a share of the tunnels back to a drained or restarted node
-    Undrain(OfNode),
+    Undrain(MemberCommandArgs),
     /// Add a node to the cluster
     ///
     /// The node needs a [[member]] section in the configuration file of every member, and must be running
     /// with [cluster] join = true. It first receives the session table and then becomes a voting member. Run
     /// `holdfast cluster undrain` afterwards to move tunnels to it.
-    Add(OfNode),
+    Add(MemberCommandArgs),
     /// Remove a node from the cluster
     ///
     /// The node can be running or down. The other members first take over its tunnels. Afterwards, stop the
     /// node and delete its [[member]] section from the configuration file of every member.
-    Remove(OfNode),
+    Remove(MemberCommandArgs),
     /// Revoke a node certificate
     ///
     /// Use this command if the certificate's key is compromised. Within seconds, all members reject the
@@ -85,17 +85,17 @@ pub enum ClusterCommand {
     /// subscribers while it waits. To wait and then stop the node, use `holdfast shutdown --in-turn`.
     Turn {
         #[command(flatten)]
-        patience: restart_lock::Patience,
+        patience: restart_lock::WaitTimeoutArgs,
         #[command(flatten)]
         node: NodeArgs,
     },
     /// Redistribute the tunnel groups over all running nodes, in roughly equal shares
-    Rebalance(Asked),
+    Rebalance(RequestArgs),
     /// Finalize an upgrade, which enables its new features and rules out a rollback
     ///
     /// Run this command on any member, or on a standalone node. Every member must be running the new release.
     /// It cannot be undone. Without it, the upgrade is finalized when [node] auto_finalize has passed.
-    Finalize(Asked),
+    Finalize(RequestArgs),
     /// Restore full service on a running node whose other members have failed
     ///
     /// Power off the other members first. This node cannot tell a dead member from an unreachable one, and
@@ -122,7 +122,7 @@ pub enum ClusterCommand {
 
 /// The arguments of every command that is sent to a running node: which node, and the output format.
 #[derive(Debug, Args)]
-pub struct Asked {
+pub struct RequestArgs {
     #[command(flatten)]
     node: NodeArgs,
     /// Print JSON
@@ -132,12 +132,12 @@ pub struct Asked {
 
 /// The arguments of a command that applies to one member.
 #[derive(Debug, Args)]
-pub struct OfNode {
+pub struct MemberCommandArgs {
     /// Node ID
     #[arg(value_name = "NODE")]
     id: NodeId,
     #[command(flatten)]
-    asked: Asked,
+    asked: RequestArgs,
 }
 
 /// The arguments of `holdfast cluster revoke`.
@@ -148,19 +148,19 @@ pub struct RevokeArgs {
     /// `openssl x509 -fingerprint -sha256` and `holdfast cluster status --json` show the fingerprint.
     certificate: String,
     #[command(flatten)]
-    asked: Asked,
+    asked: RequestArgs,
 }
 
 fn revoke(RevokeArgs { certificate, asked }: RevokeArgs) -> Result<(), CliError> {
     let (certificate, node) = match certificate.parse::<Fingerprint>() {
         Ok(fingerprint) => (fingerprint, NodeId::NONE),
-        Err(_) => credentials::shown_by(Path::new(&certificate)).map_err(CliError::Usage)?,
+        Err(_) => credentials::identify_certificate(Path::new(&certificate)).map_err(CliError::Usage)?,
     };
     let request = Request::Revoke {
         certificate: certificate.to_string(),
         node,
     };
-    commands::request(&asked.node, request, asked.json)
+    commands::send_request(&asked.node, request, asked.json)
 }
 
 /// Runs a subcommand of `holdfast cluster`.
@@ -176,13 +176,19 @@ pub fn run(command: ClusterCommand) -> Result<(), CliError> {
         ClusterCommand::Finalize(asked) => return finalize::finalize(&asked.node, asked.json),
         ClusterCommand::Revoke(args) => return revoke(args),
         ClusterCommand::Status { node, format } => return commands::status(&node, format),
-        ClusterCommand::Drain(OfNode { id, asked }) => (ClusterOrder::Drain { node: id }, asked),
-        ClusterCommand::Undrain(OfNode { id, asked }) => (ClusterOrder::Undrain { node: id }, asked),
-        ClusterCommand::Add(OfNode { id, asked }) => (ClusterOrder::Add { node: id }, asked),
-        ClusterCommand::Remove(OfNode { id, asked }) => (ClusterOrder::Remove { node: id }, asked),
-        ClusterCommand::Rebalance(asked) => (ClusterOrder::Rebalance, asked),
+        ClusterCommand::Drain(MemberCommandArgs { id, asked }) => {
+            (ClusterOperation::Drain { node: id }, asked)
+        }
+        ClusterCommand::Undrain(MemberCommandArgs { id, asked }) => {
+            (ClusterOperation::Undrain { node: id }, asked)
+        }
+        ClusterCommand::Add(MemberCommandArgs { id, asked }) => (ClusterOperation::Add { node: id }, asked),
+        ClusterCommand::Remove(MemberCommandArgs { id, asked }) => {
+            (ClusterOperation::Remove { node: id }, asked)
+        }
+        ClusterCommand::Rebalance(asked) => (ClusterOperation::Rebalance, asked),
     };
-    commands::order(&asked.node, order, asked.json)
+    commands::send_command(&asked.node, order, asked.json)
 }
 
 /// The arguments of `holdfast cluster init`.
@@ -211,7 +217,7 @@ struct MemberArg {
 }
 
 /// A file to be written.
-struct Planned {
+struct PlannedFile {
     name: String,
     text: zeroize::Zeroizing<String>,
     mode: u32,
@@ -220,16 +226,16 @@ struct Planned {
 /// Writes the certificates and configuration sections of a new cluster. Writes nothing if one of the files
 /// exists.
 fn init(args: &InitArgs) -> Result<(), CliError> {
-    check(args)?;
+    validate_init_args(args)?;
     let id = args.id.clone().unwrap_or_else(random_id);
     let validity = Validity::starting_at(OffsetDateTime::now_utc());
-    let files = plan(args, &id, validity)
+    let files = plan_files(args, &id, validity)
         .map_err(|error| CliError::Failure(format!("cannot create the certificates: {error}")))?;
     write(&args.dir, &files)?;
     output::print(instructions(args, &id, validity))
 }
 
-fn check(args: &InitArgs) -> Result<(), CliError> {
+fn validate_init_args(args: &InitArgs) -> Result<(), CliError> {
     let usage = |text: String| Err(CliError::Usage(text));
     for (index, member) in args.members.iter().enumerate() {
         for earlier in &args.members[..index] {
@@ -269,9 +275,9 @@ fn random_id() -> String {
     format!("{:016x}", rand::rng().random::<u64>())
 }
 
-fn plan(args: &InitArgs, id: &str, validity: Validity) -> Result<Vec<Planned>, rcgen::Error> {
-    let file = |name: String, text: zeroize::Zeroizing<String>, mode| Planned { name, text, mode };
-    let authority = Authority::new(id, validity)?;
+fn plan_files(args: &InitArgs, id: &str, validity: Validity) -> Result<Vec<PlannedFile>, rcgen::Error> {
+    let file = |name: String, text: zeroize::Zeroizing<String>, mode| PlannedFile { name, text, mode };
+    let authority = CertificateAuthority::new(id, validity)?;
     let ca = authority.issued();
     let mut files = vec![
         file("ca.pem".to_owned(), ca.certificate.into(), 0o644),
@@ -295,7 +301,7 @@ fn sections(args: &InitArgs, id: &str, own: &MemberArg) -> String {
     let mut text = format!(
         "# Append this to the configuration file of node {node} only, and set [node] id = {node} there.\n\
          [cluster]\nid = \"{id}\"\nlisten = \"{}\"\nca = {}\ncertificate = {}\nkey = {}\n",
-        listen(&own.address),
+        listen_address(&own.address),
         path("ca.pem".to_owned()),
         path(format!("node-{node}.pem")),
         path(format!("node-{node}.key")),
@@ -316,7 +322,7 @@ fn sections(args: &InitArgs, id: &str, own: &MemberArg) -> String {
 
 /// Returns the address on which a member listens for its peers. For a DNS name this is the wildcard address,
 /// because the name's address may change.
-fn listen(address: &MemberAddress) -> SocketAddr {
+fn listen_address(address: &MemberAddress) -> SocketAddr {
     match address {
         MemberAddress::At(address) => *address,
         MemberAddress::Named { port, .. } => (Ipv4Addr::UNSPECIFIED, *port).into(),
@@ -327,7 +333,7 @@ fn quoted(text: &str) -> String {
     toml_edit::Value::from(text).to_string()
 }
 
-fn write(dir: &Path, files: &[Planned]) -> Result<(), CliError> {
+fn write(dir: &Path, files: &[PlannedFile]) -> Result<(), CliError> {
     if let Some(existing) = files
         .iter()
         .map(|file| dir.join(&file.name))

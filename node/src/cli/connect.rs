@@ -27,7 +27,7 @@ fn socket(args: &NodeArgs) -> Result<PathBuf, CliError> {
         return Ok(socket.clone());
     }
     if let Some(file) = &args.config {
-        return Ok(super::load(file)?.api.socket);
+        return Ok(super::load_config(file)?.api.socket);
     }
     if let Some(data) = &args.data {
         return Ok(dev::socket(data));

@@ -1,7 +1,7 @@
 //! `holdfast disconnect --lac` and `--user`.
 
 use holdfast_management::api::{ApiError, ClientError, ErrorCode};
-use holdfast_service::disconnect::{self, Progress, Rate, Selection};
+use holdfast_service::disconnect::{self, DisconnectRate, LacSelection, Progress};
 use holdfast_service::human;
 use holdfast_telemetry::names;
 use tokio::runtime::{Builder, Runtime};
@@ -27,10 +27,10 @@ pub fn user(node: &NodeArgs, user: String, json: bool) -> Result<(), CliError> {
 }
 
 /// Disconnects the sessions of the LAC that matches `name`, at the given rate.
-pub fn lac(node: &NodeArgs, name: &str, rate: Rate, json: bool) -> Result<(), CliError> {
+pub fn lac(node: &NodeArgs, name: &str, rate: DisconnectRate, json: bool) -> Result<(), CliError> {
     let (mut client, runtime) = (connect::connect(node)?, runtime()?);
     let selection = runtime
-        .block_on(Selection::of_lac(&mut client, name))
+        .block_on(LacSelection::of_lac(&mut client, name))
         .map_err(failure)?;
     let say = |text: String| if json { Ok(()) } else { output::print(text) };
     let total = selection.sessions.len() as u64;
@@ -42,7 +42,7 @@ pub fn lac(node: &NodeArgs, name: &str, rate: Rate, json: bool) -> Result<(), Cl
         human::duration(rate.turn(selection.sessions.len()).as_secs())
     ))?;
     let interrupt = runtime.block_on(async { signal(SignalKind::interrupt()) });
-    let mut interrupt = interrupt.map_err(no_handler)?;
+    let mut interrupt = interrupt.map_err(signal_handler_error)?;
     let (output_closed, mut has_warned) = (tokio::sync::Notify::new(), false);
     let stop = async {
         tokio::select! {
@@ -55,7 +55,7 @@ pub fn lac(node: &NodeArgs, name: &str, rate: Rate, json: bool) -> Result<(), Cl
             output_closed.notify_one();
         }
         if progress.returned > 0 && !std::mem::replace(&mut has_warned, true) {
-            output::complain(format_args!("holdfast: {}", back(progress.returned)));
+            output::print_stderr(format_args!("holdfast: {}", reconnect_warning(progress.returned)));
         }
     };
     let outcome = runtime.block_on(selection.disconnect(&mut client, rate, stop, show));
@@ -85,13 +85,13 @@ fn report(outcome: &Progress, say: &impl Fn(String) -> Result<(), CliError>) -> 
         human::count(*tunnels, "tunnel")
     ))?;
     if *returned > 0 {
-        output::complain(format_args!("holdfast: {}", back(*returned)));
+        output::print_stderr(format_args!("holdfast: {}", reconnect_warning(*returned)));
     }
     Ok(())
 }
 
 /// Returns the warning that disconnected subscribers have reconnected to this LNS.
-fn back(returned: u64) -> String {
+fn reconnect_warning(returned: u64) -> String {
     let lines = human::count(returned, "subscriber");
     format!(
         "{lines} reconnected because the LAC still sends calls to this LNS; to move subscribers to another \
@@ -104,10 +104,10 @@ fn runtime() -> Result<Runtime, CliError> {
     Builder::new_current_thread()
         .enable_all()
         .build()
-        .map_err(no_handler)
+        .map_err(signal_handler_error)
 }
 
-fn no_handler(error: std::io::Error) -> CliError {
+fn signal_handler_error(error: std::io::Error) -> CliError {
     CliError::Failure(format!("cannot set up the Ctrl-C handler: {error}"))
 }
 

@@ -4,16 +4,16 @@ mod api;
 mod lost_nodes;
 mod secrets;
 
-use api::Api;
+use api::KubernetesClient;
 pub use lost_nodes::{LostArgs, lost};
 pub use secrets::{SecretsArgs, secrets};
 
 use super::{CliError, output};
 
 /// Runs `work` with an API client for this pod's service account, and prints the message that it returns.
-fn in_pod(work: impl AsyncFnOnce(&Api) -> Result<String, String>) -> Result<(), CliError> {
+fn run_in_pod(work: impl AsyncFnOnce(&KubernetesClient) -> Result<String, String>) -> Result<(), CliError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| CliError::Failure(error.to_string()))?;
-    let done = runtime.block_on(async { work(&Api::of_pod()?).await });
+    let done = runtime.block_on(async { work(&KubernetesClient::of_pod()?).await });
     output::print(done.map_err(CliError::Failure)?)
 }

@@ -1,6 +1,6 @@
 //! `holdfast lacs` and `holdfast lac`: the loss, latency and throughput of LACs.
 
-use holdfast_management::api::{LacInfo, Reply, Request, Subject};
+use holdfast_management::api::{LacInfo, Reply, Request, SeriesSubject};
 use holdfast_service::human;
 
 use super::output::graph::{self, Period};
@@ -32,7 +32,7 @@ pub fn list(node: &NodeArgs, format: Format) -> Result<(), CliError> {
 
 /// Draws the graph of a LAC or of a `[[lac]]`.
 pub fn show(node: &NodeArgs, name: String, period: Period, json: bool) -> Result<(), CliError> {
-    let report = graph::fetch(node, Subject::Lac(name), period)?;
+    let report = graph::fetch(node, SeriesSubject::Lac(name), period)?;
     if json {
         return output::print_json(&report);
     }

@@ -4,7 +4,7 @@ use holdfast_management::api::{Reply, Request};
 use ipnet::Ipv4Net;
 
 use super::output::{self, Output};
-use super::query::{ask, unexpected};
+use super::query::{request_reply, unexpected_reply};
 use super::{CliError, NodeArgs};
 
 /// The maximum number of networks that `holdfast status` prints without `--json`.
@@ -12,10 +12,10 @@ const SHOWN_MAX: usize = 32;
 
 /// Clears the network on all members.
 pub fn clear(node: &NodeArgs, network: Ipv4Net, json: bool) -> Result<(), CliError> {
-    match ask(node, Request::ClearSharedNetwork { network })? {
+    match request_reply(node, Request::ClearSharedNetwork { network })? {
         Reply::SharedNetworkCleared if json => output::print_json(&serde_json::json!({ "cleared": network })),
         Reply::SharedNetworkCleared => output::print(format!("{network} is no longer a shared network.")),
-        _ => Err(unexpected()),
+        _ => Err(unexpected_reply()),
     }
 }
 

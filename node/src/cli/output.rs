@@ -24,22 +24,22 @@ impl Output {
 
     /// Writes a line.
     pub fn line(&mut self, line: impl Display) -> Result<(), CliError> {
-        writeln!(self.0, "{line}").map_err(mapped)
+        writeln!(self.0, "{line}").map_err(map_write_error)
     }
 
     /// Writes without ending the line.
     pub fn text(&mut self, text: impl Display) -> Result<(), CliError> {
-        write!(self.0, "{text}").map_err(mapped)
+        write!(self.0, "{text}").map_err(map_write_error)
     }
 
     /// Flushes the buffer. Without this call, a write error could go unreported.
     pub fn finish(mut self) -> Result<(), CliError> {
-        self.0.flush().map_err(mapped)
+        self.0.flush().map_err(map_write_error)
     }
 }
 
 /// Prints a line to standard error, and ignores write errors.
-pub fn complain(text: impl Display) {
+pub fn print_stderr(text: impl Display) {
     holdfast_telemetry::logging::stderr::line(text);
 }
 
@@ -52,24 +52,26 @@ pub fn print(text: impl Display) -> Result<(), CliError> {
 
 /// Prints a value as indented JSON.
 pub fn print_json(value: &impl Serialize) -> Result<(), CliError> {
-    print(for_terminal(
-        &serde_json::to_string_pretty(value).map_err(unwritable)?,
+    print(escape_for_terminal(
+        &serde_json::to_string_pretty(value).map_err(serialization_error)?,
     ))
 }
 
 /// Formats a value as JSON on one line.
 pub fn json_line(value: &impl Serialize) -> Result<String, CliError> {
-    Ok(for_terminal(&serde_json::to_string(value).map_err(unwritable)?))
+    Ok(escape_for_terminal(
+        &serde_json::to_string(value).map_err(serialization_error)?,
+    ))
 }
 
 /// Converts the error for a value that cannot be serialized as JSON.
-pub fn unwritable(error: serde_json::Error) -> CliError {
+pub fn serialization_error(error: serde_json::Error) -> CliError {
     CliError::Failure(error.to_string())
 }
 
 /// Adds `\u` escapes for characters that are legal in a JSON string but could control a terminal. The JSON
 /// value stays the same.
-fn for_terminal(json: &str) -> String {
+fn escape_for_terminal(json: &str) -> String {
     let mut safe = String::with_capacity(json.len());
     for character in json.chars() {
         match character != '\n' && names::is_unprintable(character) {
@@ -80,7 +82,7 @@ fn for_terminal(json: &str) -> String {
     safe
 }
 
-fn mapped(error: io::Error) -> CliError {
+fn map_write_error(error: io::Error) -> CliError {
     match error.kind() {
         io::ErrorKind::BrokenPipe => CliError::OutputClosed,
         _ => CliError::Output(error),
@@ -92,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn json_keeps_its_value_and_controls_no_terminal() {
+    fn json_escapes_terminal_controls_without_changing_the_value() {
         let name = "ü\\\u{1b}\u{7f}\u{9b}\u{202e}\n";
         let json = json_line(&name).expect("a string");
         assert_eq!(json, r#""ü\\\u001b\u007f\u009b\u202e\n""#);

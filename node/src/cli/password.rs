@@ -11,12 +11,12 @@ use nix::sys::termios::{LocalFlags, SetArg, SpecialCharacterIndices, tcgetattr, 
 use super::CliError;
 
 /// The maximum number of bytes to read. A password must be shorter than this.
-const OCTETS_MAX: usize = 1024;
+const READ_BYTES_MAX: usize = 1024;
 const CTRL_C: u8 = 3;
 
 /// Reads the password from `file` if one is given, and otherwise from the environment variable. An empty
 /// variable is treated as unset.
-pub fn given(file: Option<&Path>, variable: &str) -> Result<Option<Vec<u8>>, CliError> {
+pub fn from_file_or_env(file: Option<&Path>, variable: &str) -> Result<Option<Vec<u8>>, CliError> {
     let Some(file) = file else {
         let value = std::env::var_os(variable).map(OsStringExt::into_vec);
         return Ok(value.filter(|value| !value.is_empty()));
@@ -24,9 +24,9 @@ pub fn given(file: Option<&Path>, variable: &str) -> Result<Option<Vec<u8>>, Cli
     let mistake = |text: String| CliError::Usage(format!("{}: {text}", file.display()));
     let mut octets = Vec::new();
     File::open(file)
-        .and_then(|file| file.take(OCTETS_MAX as u64).read_to_end(&mut octets))
+        .and_then(|file| file.take(READ_BYTES_MAX as u64).read_to_end(&mut octets))
         .map_err(|error| mistake(error.to_string()))?;
-    if octets.len() == OCTETS_MAX {
+    if octets.len() == READ_BYTES_MAX {
         return Err(mistake(
             "the file is too long to be a password or secret".to_owned(),
         ));
@@ -35,7 +35,7 @@ pub fn given(file: Option<&Path>, variable: &str) -> Result<Option<Vec<u8>>, Cli
 }
 
 /// Prompts for the password without echoing it. Returns `None` if standard input is not a terminal.
-pub fn ask(prompt: &str) -> Result<Option<Vec<u8>>, CliError> {
+pub fn read_from_terminal(prompt: &str) -> Result<Option<Vec<u8>>, CliError> {
     if !io::stdin().is_terminal() {
         return Ok(None);
     }
@@ -60,7 +60,7 @@ fn read_hidden() -> io::Result<Vec<u8>> {
     hidden.local_flags.insert(LocalFlags::ECHONL);
     hidden.control_chars[SpecialCharacterIndices::VEOL as usize] = CTRL_C;
     tcsetattr(&stdin, SetArg::TCSAFLUSH, &hidden)?;
-    let mut line = vec![0; OCTETS_MAX];
+    let mut line = vec![0; READ_BYTES_MAX];
     let read = stdin.lock().read(&mut line);
     tcsetattr(&stdin, SetArg::TCSAFLUSH, &before)?;
     line.truncate(read?);
@@ -80,12 +80,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_has_its_password_without_the_line_end() {
+    fn password_file_is_read_without_the_trailing_newline() {
         let folder = tempfile::tempdir().expect("a folder");
         let file = folder.path().join("password");
         let read = |text: &[u8]| {
             std::fs::write(&file, text).expect("written");
-            given(Some(&file), "HOLDFAST_CALL_UNUSED")
+            from_file_or_env(Some(&file), "HOLDFAST_CALL_UNUSED")
         };
         assert_eq!(
             read(b"pass word\r\n").expect("read").as_deref(),
@@ -93,9 +93,9 @@ mod tests {
         );
         assert_eq!(read(b"two\n\n").expect("read").as_deref(), Some(&b"two\n"[..]));
         assert_eq!(read(b"").expect("read").as_deref(), Some(&b""[..]));
-        assert!(matches!(read(&[b'x'; OCTETS_MAX]), Err(CliError::Usage(_))));
+        assert!(matches!(read(&[b'x'; READ_BYTES_MAX]), Err(CliError::Usage(_))));
         assert!(matches!(
-            given(Some(&folder.path().join("none")), "HOLDFAST_CALL_UNUSED"),
+            from_file_or_env(Some(&folder.path().join("none")), "HOLDFAST_CALL_UNUSED"),
             Err(CliError::Usage(_))
         ));
     }

@@ -24,11 +24,16 @@ struct Row {
 
 /// Prints the list of pools.
 pub fn pools(node: &NodeArgs, format: Format) -> Result<(), CliError> {
-    let Reply::Status(status) = query::ask(node, Request::Status { counters: false })? else {
-        return Err(query::unexpected());
+    let Reply::Status(status) = query::request_reply(node, Request::Status { counters: false })? else {
+        return Err(query::unexpected_reply());
     };
-    let ipv6 = status.prefix_pools.into_iter().map(of_prefixes);
-    let rows: Vec<Row> = status.pools.into_iter().map(of_addresses).chain(ipv6).collect();
+    let ipv6 = status.prefix_pools.into_iter().map(prefix_pool_row);
+    let rows: Vec<Row> = status
+        .pools
+        .into_iter()
+        .map(address_pool_row)
+        .chain(ipv6)
+        .collect();
     let table = TextTable::new([
         ("POOL", Left),
         ("KIND", Left),
@@ -41,7 +46,7 @@ pub fn pools(node: &NodeArgs, format: Format) -> Result<(), CliError> {
     List::new(format, "pool", table, cells).all(&rows)
 }
 
-fn of_addresses(pool: PoolStatus) -> Row {
+fn address_pool_row(pool: PoolStatus) -> Row {
     Row {
         pool: pool.name,
         kind: "ipv4".to_owned(),
@@ -53,7 +58,7 @@ fn of_addresses(pool: PoolStatus) -> Row {
     }
 }
 
-fn of_prefixes(pool: PrefixPoolStatus) -> Row {
+fn prefix_pool_row(pool: PrefixPoolStatus) -> Row {
     let kind = if pool.delegated {
         "delegated_prefix"
     } else {

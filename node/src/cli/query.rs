@@ -15,7 +15,7 @@ use super::output::{self, Output};
 use super::{CliError, NodeArgs, connect};
 
 /// How long `shutdown` waits for the process to exit. Disconnecting 100,000 sessions cleanly takes a while.
-const SHUTDOWN_PATIENCE: Duration = Duration::from_secs(120);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// `holdfast tunnels`
 pub fn tunnels(node: &NodeArgs, format: Format) -> Result<(), CliError> {
@@ -125,14 +125,16 @@ pub fn list<T: Serialize + DeserializeOwned, const N: usize>(
     mut list: List<T, N>,
     pick: impl Fn(Reply) -> Option<T>,
 ) -> Result<(), CliError> {
-    connect::connect(node)?.request(request, |reply| list.row(&pick(reply).ok_or_else(unexpected)?))?;
+    connect::connect(node)?.request(request, |reply| {
+        list.row(&pick(reply).ok_or_else(unexpected_reply)?)
+    })?;
     list.finish()
 }
 
 /// `holdfast disconnect`
 pub fn disconnect(node: &NodeArgs, id: Target, json: bool) -> Result<(), CliError> {
-    let Reply::Disconnected { sessions } = ask(node, Request::Disconnect { id })? else {
-        return Err(unexpected());
+    let Reply::Disconnected { sessions } = request_reply(node, Request::Disconnect { id })? else {
+        return Err(unexpected_reply());
     };
     match (json, id) {
         (true, _) => output::print_json(&serde_json::json!({ "sessions": sessions })),
@@ -146,8 +148,8 @@ pub fn disconnect(node: &NodeArgs, id: Target, json: bool) -> Result<(), CliErro
 
 /// `holdfast reload`
 pub fn reload(node: &NodeArgs, json: bool) -> Result<(), CliError> {
-    let Reply::Reloaded(report) = ask(node, Request::Reload)? else {
-        return Err(unexpected());
+    let Reply::Reloaded(report) = request_reply(node, Request::Reload)? else {
+        return Err(unexpected_reply());
     };
     if json {
         return output::print_json(&report);
@@ -185,11 +187,11 @@ pub fn shutdown(node: &NodeArgs, disconnect: bool, json: bool) -> Result<(), Cli
             sessions = Some(number);
             Ok(())
         }
-        _ => Err(unexpected()),
+        _ => Err(unexpected_reply()),
     })?;
-    let sessions = sessions.ok_or_else(unexpected)?;
-    if !client.wait_for_end(SHUTDOWN_PATIENCE) {
-        let waited = SHUTDOWN_PATIENCE.as_secs();
+    let sessions = sessions.ok_or_else(unexpected_reply)?;
+    if !client.wait_for_end(SHUTDOWN_TIMEOUT) {
+        let waited = SHUTDOWN_TIMEOUT.as_secs();
         return Err(CliError::Failure(format!(
             "the daemon has not exited after {waited} s; check its log"
         )));
@@ -209,17 +211,17 @@ pub fn shutdown(node: &NodeArgs, disconnect: bool, json: bool) -> Result<(), Cli
 }
 
 /// Sends a request to the node, and returns its single reply.
-pub fn ask(node: &NodeArgs, request: Request) -> Result<Reply, CliError> {
+pub fn request_reply(node: &NodeArgs, request: Request) -> Result<Reply, CliError> {
     let mut answer = None;
     connect::connect(node)?.request::<CliError>(request, |reply| {
         answer = Some(reply);
         Ok(())
     })?;
-    answer.ok_or_else(unexpected)
+    answer.ok_or_else(unexpected_reply)
 }
 
 /// Returns the error for a reply of the wrong type. The most likely cause is a daemon of another release.
-pub fn unexpected() -> CliError {
+pub fn unexpected_reply() -> CliError {
     CliError::Failure(
         "unexpected reply from the node; check that this binary and the running daemon are the same version"
             .to_owned(),

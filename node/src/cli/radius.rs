@@ -9,10 +9,10 @@ use std::sync::{Arc, mpsc};
 
 use clap::{Args, Subcommand, ValueEnum};
 use holdfast_aaa::radius::Packet;
-use holdfast_aaa::radius::client::{Ask, Purpose, Settings};
+use holdfast_aaa::radius::client::{Purpose, RadiusRequest, Settings};
 use holdfast_aaa::radius::dry_run::{self, Granted, Report, Verdict};
-use holdfast_aaa::radius::reply::Asked;
-use holdfast_aaa::radius::request::{Content, NasIdentity, SessionFacts};
+use holdfast_aaa::radius::reply::AccessRequestInfo;
+use holdfast_aaa::radius::request::{NasIdentity, RequestContent, SessionFacts};
 use holdfast_aaa::radius::service::Context;
 use holdfast_aaa::{LocalUsers, Policies};
 use holdfast_cluster::records::SessionRow;
@@ -22,7 +22,7 @@ use holdfast_ppp::auth::ms_chap;
 use holdfast_ppp::{AuthRequest, Credential, Secret};
 use holdfast_protocol::TunnelId;
 use holdfast_protocol::iana::UDP_PORT;
-use holdfast_runtime::radius_sockets::{Answer, Radius};
+use holdfast_runtime::radius_sockets::{RadiusHandle, RadiusOutcome};
 use holdfast_service::human;
 use holdfast_telemetry::dates::{self, WallTime};
 use holdfast_telemetry::names;
@@ -91,11 +91,11 @@ enum Method {
 
 pub fn run(args: &RadiusArgs) -> Result<(), CliError> {
     let RadiusCommand::Test(test) = &args.command;
-    let config = super::load(&args.config)?;
+    let config = super::load_config(&args.config)?;
     let name = names::bytes(&test.user);
     let groups = groups(&config, test, &name)?;
-    if let Some(section) = decides_first(&config, test, &name) {
-        output::complain(format!(
+    if let Some(section) = overriding_section(&config, test, &name) {
+        output::print_stderr(format!(
             "a real login of this user would not reach RADIUS, because {section} takes precedence"
         ));
     }
@@ -103,19 +103,23 @@ pub fn run(args: &RadiusArgs) -> Result<(), CliError> {
         credential: credential(test, &name)?,
         name,
     };
-    let (group, server, bytes) = match ask(&config, groups, content(&config, test, &request)?)? {
-        Answer::Reply {
+    let (group, server, bytes) = match send_access_request(
+        &config,
+        groups,
+        build_access_request(&config, test, &request)?,
+    )? {
+        RadiusOutcome::Reply {
             group,
             server,
             octets,
         } => (group, server, octets),
-        Answer::None(why) => {
+        RadiusOutcome::None(why) => {
             let hint = "check the server's address and secret in [[radius]], and that the server lists this \
                 host as a client";
             return Err(CliError::Failure(format!("{why}; {hint}")));
         }
     };
-    let asked = Asked {
+    let asked = AccessRequestInfo {
         name: &request.name,
         user: &test.user,
         ms_chap: test.auth == Method::Mschapv2,
@@ -133,7 +137,7 @@ pub fn run(args: &RadiusArgs) -> Result<(), CliError> {
     let packet = Packet::parse(&bytes).expect("the client has parsed it");
     let report = dry_run::report(&packet, &asked, &config, test.lac.as_deref().unwrap_or_default());
     match test.json {
-        true => output::print_json(&WithServer {
+        true => output::print_json(&ReportWithServer {
             server: &server,
             report: &report,
         })?,
@@ -149,7 +153,7 @@ pub fn run(args: &RadiusArgs) -> Result<(), CliError> {
 }
 
 #[derive(serde::Serialize)]
-struct WithServer<'a> {
+struct ReportWithServer<'a> {
     server: &'a str,
     #[serde(flatten)]
     report: &'a Report,
@@ -173,22 +177,22 @@ fn groups<'c>(config: &'c Config, test: &TestArgs, name: &[u8]) -> Result<&'c [S
 }
 
 /// Returns the configuration section that would handle this login instead of RADIUS, if any.
-fn decides_first(config: &Config, test: &TestArgs, name: &[u8]) -> Option<String> {
+fn overriding_section(config: &Config, test: &TestArgs, name: &[u8]) -> Option<String> {
     if let Some(forward) = config.forward(test.lac.as_deref().unwrap_or_default(), Some(name)) {
         return Some(format!("[[forward]] {:?}", forward.name));
     }
-    let is_local = config.aaa.local == LocalUse::First && LocalUsers::of(config).knows(name);
+    let is_local = config.aaa.local == LocalUse::First && LocalUsers::from_config(config).knows(name);
     is_local.then(|| "the user's [[user]] section".to_owned())
 }
 
 fn credential(test: &TestArgs, name: &[u8]) -> Result<Credential, CliError> {
-    let password = match password::given(test.password_file.as_deref(), PASSWORD_VARIABLE)? {
+    let password = match password::from_file_or_env(test.password_file.as_deref(), PASSWORD_VARIABLE)? {
         Some(password) => Some(password),
-        None => password::ask(&format!("Password for {}: ", names::shown(name)))?,
+        None => password::read_from_terminal(&format!("Password for {}: ", names::escape_for_display(name)))?,
     };
     // An empty password is still useful: a server that accepts a whole realm does not check it.
     let password = password.unwrap_or_else(|| {
-        output::complain(format!(
+        output::print_stderr(format!(
             "sending an empty password; to set one, use --password-file or {PASSWORD_VARIABLE}"
         ));
         Vec::new()
@@ -214,7 +218,11 @@ fn credential(test: &TestArgs, name: &[u8]) -> Result<Credential, CliError> {
 
 /// Builds the Access-Request. NAS-Port is 0, which no session uses, so the server cannot confuse the test
 /// with an active session.
-fn content(config: &Config, test: &TestArgs, request: &AuthRequest) -> Result<Content, CliError> {
+fn build_access_request(
+    config: &Config,
+    test: &TestArgs,
+    request: &AuthRequest,
+) -> Result<RequestContent, CliError> {
     let row = SessionRow {
         acct_session_id: format!("test{:016x}", rand::random::<u64>()),
         calling_number: test
@@ -236,15 +244,20 @@ fn content(config: &Config, test: &TestArgs, request: &AuthRequest) -> Result<Co
         name: config.login.radius_name(&request.name),
         credential: request.credential.clone(),
     };
-    Content::access(&renamed, &NasIdentity::of(config), &facts)
+    RequestContent::access(&renamed, &NasIdentity::of(config), &facts)
         .map_err(|why| CliError::Usage(why.to_string()))
 }
 
-fn ask(config: &Config, groups: &[String], content: Content) -> Result<Answer, CliError> {
+fn send_access_request(
+    config: &Config,
+    groups: &[String],
+    content: RequestContent,
+) -> Result<RadiusOutcome, CliError> {
     let failure =
         |error: &dyn std::fmt::Display| CliError::Failure(format!("the RADIUS client failed: {error}"));
-    let radius = Radius::start(Settings::of(config), Arc::default()).map_err(|error| failure(&error))?;
-    let ask = Ask {
+    let radius =
+        RadiusHandle::start(Settings::of(config), Arc::default()).map_err(|error| failure(&error))?;
+    let ask = RadiusRequest {
         token: 0,
         groups: groups.iter().map(|group| group.as_str().into()).collect(),
         purpose: Purpose::Access,

@@ -4,8 +4,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use holdfast_config::{AccountConfig, Config, Dev, DevOptions, LoadError, Role, Secret, WebConfig};
-use holdfast_io::anycast::Leash;
+use holdfast_config::{AccountConfig, Config, DevOptions, DevSetup, LoadError, Role, Secret, WebConfig};
+use holdfast_io::anycast::ParentConnection;
 use holdfast_io::anycast::parent_process::{self, ParentError};
 use holdfast_io::process::host;
 use holdfast_operator::recovery::promotion;
@@ -24,8 +24,9 @@ const PORT: u16 = 1701;
 /// Runs the daemon and returns its exit code. Reports the error if the daemon cannot start.
 pub fn run(args: RunArgs) -> ExitCode {
     logging::stderr::detach();
-    start(args).unwrap_or_else(|error| match super::report(&error) {
-        // The service manager does not restart after a configuration error, but NTP may correct the clock at any moment.
+    start(args).unwrap_or_else(|error| match super::report_error(&error) {
+        // The service manager does not restart after a configuration error, but NTP may correct the clock at
+        // any moment.
         _ if may_be_wrong_clock(&error) => ExitCode::FAILURE,
         code => code,
     })
@@ -42,28 +43,32 @@ fn may_be_wrong_clock(error: &CliError) -> bool {
 
 fn start(args: RunArgs) -> Result<ExitCode, CliError> {
     forbid_core_dumps();
-    host::take_up_capabilities();
+    host::raise_capabilities();
     let failure = |error: ParentError| CliError::Failure(error.to_string());
     // Attach to the parent before any slow step, so that this process is not orphaned if the parent exits in
     // the meantime.
-    let leash = args.child_of.map(Leash::take).transpose().map_err(failure)?;
+    let leash = args
+        .child_of
+        .map(ParentConnection::take)
+        .transpose()
+        .map_err(failure)?;
     let _console_port;
     let (config, source): (Config, ConfigSource) = match args.dev {
         false => {
             let file = args.config;
-            let config = super::load(&file)?;
+            let config = super::load_config(&file)?;
             // Warn only once: the parent process of an anycast node has already printed the warnings.
             if leash.is_none() {
-                check::warn(&file, &config);
+                check::print_warnings(&file, &config);
             }
             let source = ConfigSource {
                 file: Some(file.clone()),
-                read: Arc::new(move || super::load(&file).map_err(|error| error.to_string())),
+                read: Arc::new(move || super::load_config(&file).map_err(|error| error.to_string())),
             };
             (config, source)
         }
         true => {
-            let Dev { mut config, dial_in } = dev(args)?;
+            let DevSetup { mut config, dial_in } = dev_config(args)?;
             output::print(dial_in)?;
             _console_port = dev_console(&mut config)?;
             let none = "a node started with --dev uses built-in settings and has no configuration file to \
@@ -95,7 +100,7 @@ fn forbid_core_dumps() {
     let _ = setrlimit(Resource::RLIMIT_CORE, 1, 1);
 }
 
-fn dev(args: RunArgs) -> Result<Dev, CliError> {
+fn dev_config(args: RunArgs) -> Result<DevSetup, CliError> {
     let elsewhere = args
         .listen
         .map(|address| (address, Secret::new(init::random_secret())));
@@ -122,8 +127,8 @@ fn dev(args: RunArgs) -> Result<Dev, CliError> {
     Ok(Config::dev(&home, options, holdfast_config::environment())?)
 }
 
-/// Adds the console with an account to the configuration, and prints how to log in. The password is random, because any local
-/// user can reach the port. Returns the socket that reserves the port.
+/// Adds the console with an account to the configuration, and prints how to log in. The password is random,
+/// because any local user can reach the port. Returns the socket that reserves the port.
 fn dev_console(config: &mut Config) -> Result<Option<Socket>, CliError> {
     let mut reservation = None;
     if config.web.is_none() {
@@ -194,7 +199,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn listen_addresses() {
+    fn listen_address_parses_with_an_optional_port() {
         let parse = |text| parse_listen(text).map(|address| address.to_string());
         assert_eq!(parse("192.0.2.1").as_deref(), Ok("192.0.2.1:1701"));
         assert_eq!(parse("192.0.2.1:1702").as_deref(), Ok("192.0.2.1:1702"));

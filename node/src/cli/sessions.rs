@@ -17,7 +17,7 @@ pub use details::show;
 
 /// The arguments that filter, sort and limit the session list.
 #[derive(Debug, Args)]
-pub struct Which {
+pub struct SessionListArgs {
     /// List only the sessions of this user
     #[arg(long, value_name = "NAME", conflicts_with = "find", value_parser = name_argument())]
     user: Option<String>,
@@ -36,7 +36,7 @@ pub struct Which {
 }
 
 /// Prints the list of sessions.
-pub fn sessions(node: &NodeArgs, which: Which, format: Format) -> Result<(), CliError> {
+pub fn sessions(node: &NodeArgs, which: SessionListArgs, format: Format) -> Result<(), CliError> {
     let request = match which.find {
         Some(who) => Request::Find { who },
         None => Request::Sessions { user: which.user },
@@ -48,11 +48,11 @@ pub fn sessions(node: &NodeArgs, which: Which, format: Format) -> Result<(), Cli
             List::new(format, "session", columns(), row),
             session,
         ),
-        Some(order) => sorted(node, request, order, which.top.unwrap_or(20), format),
+        Some(order) => print_sorted(node, request, order, which.top.unwrap_or(20), format),
     }
 }
 
-fn sorted(
+fn print_sorted(
     node: &NodeArgs,
     request: Request,
     order: Order,
@@ -61,7 +61,7 @@ fn sorted(
 ) -> Result<(), CliError> {
     let mut ranking = Ranking::new(order, top);
     connect::connect(node)?.request::<CliError>(request, |reply| {
-        ranking.add(session(reply).ok_or_else(query::unexpected)?);
+        ranking.add(session(reply).ok_or_else(query::unexpected_reply)?);
         Ok(())
     })?;
     List::new(format, "session", columns(), row)

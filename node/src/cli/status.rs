@@ -7,19 +7,19 @@ use holdfast_telemetry::metrics::{CounterRow, Limit};
 use super::output::text_table::Align::{Left, Right};
 use super::output::text_table::TextTable;
 use super::output::{self, Output};
-use super::query::{ask, unexpected};
+use super::query::{request_reply, unexpected_reply};
 use super::{CliError, NodeArgs};
 
 /// Requests the node's status and prints it.
 pub fn status(node: &NodeArgs, counters: bool, json: bool) -> Result<(), CliError> {
-    let Reply::Status(report) = ask(node, Request::Status { counters })? else {
-        return Err(unexpected());
+    let Reply::Status(report) = request_reply(node, Request::Status { counters })? else {
+        return Err(unexpected_reply());
     };
     if json {
         return output::print_json(&report);
     }
     let mut output = Output::new();
-    head(&report, &mut output)?;
+    print_header(&report, &mut output)?;
     pools(&report, &mut output)?;
     radius(&report, &mut output)?;
     radius_attributes(&report, &mut output)?;
@@ -33,7 +33,7 @@ pub fn status(node: &NodeArgs, counters: bool, json: bool) -> Result<(), CliErro
     output.finish()
 }
 
-fn head(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
+fn print_header(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
     let table = &report.table;
     let uptime = human::duration(report.uptime_seconds);
     let leadership = match (table.role.as_str(), table.leader_id.get()) {
@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_pool_loses_is_said() {
+    fn pool_notes_show_draining_and_removed_prefixes() {
         let pool = PoolStatus {
             draining: true,
             leaving: 3,

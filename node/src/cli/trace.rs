@@ -22,7 +22,7 @@ pub struct TraceArgs {
     #[arg(value_parser = name_argument())]
     who: String,
     /// Stop tracing after this time, at most 1h
-    #[arg(long = "for", value_name = "TIME", default_value = "5m", value_parser = time_of)]
+    #[arg(long = "for", value_name = "TIME", default_value = "5m", value_parser = parse_trace_duration)]
     time: Duration,
     /// Also write the packets to this pcap file, for Wireshark
     #[arg(long, value_name = "FILE")]
@@ -30,7 +30,7 @@ pub struct TraceArgs {
     /// Also show the subscriber's data packets; the reason is logged with your login name
     ///
     /// A node shows data packets only if its configuration has [history] trace_packets = true.
-    #[arg(long, value_name = "REASON", value_parser = reason_of)]
+    #[arg(long, value_name = "REASON", value_parser = parse_reason)]
     packets: Option<String>,
     #[command(flatten)]
     node: NodeArgs,
@@ -39,7 +39,7 @@ pub struct TraceArgs {
     json: bool,
 }
 
-fn time_of(text: &str) -> Result<Duration, String> {
+fn parse_trace_duration(text: &str) -> Result<Duration, String> {
     let time = duration::parse(text)?;
     match time.as_secs() {
         1..=3_600 => Ok(time),
@@ -47,7 +47,7 @@ fn time_of(text: &str) -> Result<Duration, String> {
     }
 }
 
-fn reason_of(text: &str) -> Result<String, String> {
+fn parse_reason(text: &str) -> Result<String, String> {
     match text.trim() {
         "" => Err("a reason is required, such as a ticket number".to_owned()),
         reason => Ok(reason.to_owned()),
@@ -66,12 +66,12 @@ pub fn trace(args: TraceArgs) -> Result<(), CliError> {
     } = args;
     let failed = |error: io::Error| CliError::Failure(format!("cannot write the pcap file: {error}"));
     let mut capture = pcap
-        .map(|file| Capture::create(&file))
+        .map(|file| PcapWriter::create(&file))
         .transpose()
         .map_err(failed)?;
     let mut client = connect::connect(&node)?;
     if !json {
-        output::complain(format_args!(
+        output::print_stderr(format_args!(
             "tracing {} for {}; ask the subscriber to connect now. Press Ctrl-C to stop.",
             names::printable(&who),
             duration::format(time)
@@ -86,7 +86,7 @@ pub fn trace(args: TraceArgs) -> Result<(), CliError> {
     };
     client.request::<CliError>(request, |reply| {
         let Reply::Traced(line) = reply else {
-            return Err(query::unexpected());
+            return Err(query::unexpected_reply());
         };
         if line.text.is_empty() {
             return Ok(());
@@ -99,12 +99,12 @@ pub fn trace(args: TraceArgs) -> Result<(), CliError> {
         let mut output = Output::new();
         match json {
             true => output.line(output::json_line(&line)?)?,
-            false => output.line(shown(&line, offset))?,
+            false => output.line(format_line(&line, offset))?,
         }
         output.finish()
     })?;
     if lines == 0 && !json {
-        output::complain(
+        output::print_stderr(
             "no matching packets arrived; if the subscriber tried to connect, the fault is in the \
              CPE, on the line or at the carrier",
         );
@@ -113,7 +113,7 @@ pub fn trace(args: TraceArgs) -> Result<(), CliError> {
 }
 
 /// Formats a trace line, such as `14:02:31.123 node 1 ada <- LCP Configure-Request 1: MRU 1492`.
-fn shown(line: &TraceLine, offset: UtcOffset) -> String {
+fn format_line(line: &TraceLine, offset: UtcOffset) -> String {
     let seconds = i64::try_from(line.at_unix_us / 1_000_000).unwrap_or_default();
     let time = OffsetDateTime::from_unix_timestamp(seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH);
     let time = time.to_offset(offset);
@@ -135,9 +135,9 @@ fn shown(line: &TraceLine, offset: UtcOffset) -> String {
 }
 
 /// Writes the datagrams between LAC and LNS as IP packets to a classic pcap file.
-struct Capture(BufWriter<File>);
+struct PcapWriter(BufWriter<File>);
 
-impl Capture {
+impl PcapWriter {
     fn create(file: &PathBuf) -> io::Result<Self> {
         const MAGIC: u32 = 0xa1b2_c3d4;
         const VERSION: [u16; 2] = [2, 4];
@@ -157,12 +157,12 @@ impl Capture {
 
     fn add(&mut self, line: &TraceLine) -> io::Result<()> {
         let ends = [&line.lac, &line.local].map(|end| end.parse::<SocketAddr>().ok());
-        let ([Some(lac), Some(local)], Some(datagram)) = (ends, octets(&line.datagram)) else {
+        let ([Some(lac), Some(local)], Some(datagram)) = (ends, decode_hex(&line.datagram)) else {
             return Ok(());
         };
         let packet = match line.came {
-            true => packet(lac, local, &datagram),
-            false => packet(local, lac, &datagram),
+            true => build_ip_packet(lac, local, &datagram),
+            false => build_ip_packet(local, lac, &datagram),
         };
         let Some(packet) = packet.filter(|_| !datagram.is_empty()) else {
             return Ok(());
@@ -182,7 +182,7 @@ impl Capture {
     }
 }
 
-fn octets(digits: &str) -> Option<Vec<u8>> {
+fn decode_hex(digits: &str) -> Option<Vec<u8>> {
     let pairs = digits.as_bytes().chunks(2);
     pairs
         .map(|pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok())
@@ -191,7 +191,7 @@ fn octets(digits: &str) -> Option<Vec<u8>> {
 
 /// Wraps a datagram in IP and UDP headers. The checksums stay zero, which pcap readers tolerate, as they do
 /// for captured outgoing packets.
-fn packet(from: SocketAddr, to: SocketAddr, datagram: &[u8]) -> Option<Vec<u8>> {
+fn build_ip_packet(from: SocketAddr, to: SocketAddr, datagram: &[u8]) -> Option<Vec<u8>> {
     const UDP: u8 = 17;
     const HOPS: u8 = 64;
     let length = u16::try_from(datagram.len() + 8).ok()?;
@@ -228,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_is_read_from_left_to_right() {
+    fn trace_line_shows_time_node_user_direction_and_text() {
         let line = TraceLine {
             at_unix_us: 1_800_000_000_123_456,
             node: 2,
@@ -239,16 +239,16 @@ mod tests {
             ..TraceLine::default()
         };
         assert_eq!(
-            shown(&line, UtcOffset::UTC),
+            format_line(&line, UtcOffset::UTC),
             "08:00:00.123 node 2 ada <- LCP Echo-Request 1"
         );
     }
 
     #[test]
-    fn a_capture_has_whole_packets() {
+    fn pcap_file_contains_complete_ipv4_and_ipv6_packets() {
         let folder = tempfile::tempdir().expect("a folder");
         let file = folder.path().join("trace.pcap");
-        let mut capture = Capture::create(&file).expect("a file");
+        let mut capture = PcapWriter::create(&file).expect("a file");
         for (lac, local) in [
             ("10.0.0.7:1701", "192.0.2.1:1701"),
             ("[2001:db8::7]:1701", "[2001:db8::1]:1701"),

@@ -20,7 +20,7 @@ const CAUSE_MAX: usize = 80;
 
 /// Requests the subscriber's report, and prints a summary that support staff can read out to the customer.
 pub fn why(node: &NodeArgs, who: String, json: bool) -> Result<(), CliError> {
-    let Reply::Why(report) = query::ask(
+    let Reply::Why(report) = query::request_reply(
         node,
         Request::Why {
             who: who.clone(),
@@ -28,7 +28,7 @@ pub fn why(node: &NodeArgs, who: String, json: bool) -> Result<(), CliError> {
         },
     )?
     else {
-        return Err(query::unexpected());
+        return Err(query::unexpected_reply());
     };
     let clock = Clock::local(report.now_unix_s);
     let explanation = Explanation::new(&who, *report, clock);
@@ -60,11 +60,11 @@ pub fn export(node: &NodeArgs, user: String) -> Result<(), CliError> {
         who: user.clone(),
         all: true,
     };
-    let Reply::Why(report) = query::ask(node, request)? else {
-        return Err(query::unexpected());
+    let Reply::Why(report) = query::request_reply(node, request)? else {
+        return Err(query::unexpected_reply());
     };
     if report.series_more {
-        output::complain(
+        output::print_stderr(
             "holdfast: this login is shared by more than 100 lines; the series of the other lines are not exported",
         );
     }
@@ -76,7 +76,7 @@ pub fn export(node: &NodeArgs, user: String) -> Result<(), CliError> {
 /// Deletes a user's call history and graphs on all nodes. Asks for confirmation first if run at a terminal.
 pub fn forget(node: &NodeArgs, user: String, yes: bool, json: bool) -> Result<(), CliError> {
     if !yes && io::stdin().is_terminal() {
-        output::complain(format_args!(
+        output::print_stderr(format_args!(
             "Delete the call history and the graphs of {} on all nodes? This cannot be undone. [y/N]",
             names::printable(&user)
         ));
@@ -91,9 +91,9 @@ pub fn forget(node: &NodeArgs, user: String, yes: bool, json: bool) -> Result<()
         calls,
         sessions,
         missing,
-    } = query::ask(node, Request::Forget { user })?
+    } = query::request_reply(node, Request::Forget { user })?
     else {
-        return Err(query::unexpected());
+        return Err(query::unexpected_reply());
     };
     if json {
         output::print_json(&json!({ "calls": calls, "sessions": sessions, "missing": missing }))?;
@@ -144,19 +144,19 @@ fn table(report: &WhyReport, clock: Clock, output: &mut Output) -> Result<(), Cl
         ("UP", Right),
     ]);
     for session in &report.sessions {
-        table.row(there(session), output)?;
+        table.row(active_session_row(session), output)?;
     }
     let is_again = |call: &PastCall, next: &PastCall| {
         let said = |call: &PastCall| (call.cause.clone(), call.user.clone(), call.calling_number.clone());
         call.online_seconds.is_none() && next.online_seconds.is_none() && said(call) == said(next)
     };
     for again in report.past.chunk_by(is_again) {
-        table.row(past(&again[0], again.len(), clock), output)?;
+        table.row(past_call_row(&again[0], again.len(), clock), output)?;
     }
     table.finish(output)
 }
 
-fn there(session: &SessionInfo) -> [String; 9] {
+fn active_session_row(session: &SessionInfo) -> [String; 9] {
     let online = session.connected_seconds;
     let state = if is_online(session) {
         "is online"
@@ -169,9 +169,9 @@ fn there(session: &SessionInfo) -> [String; 9] {
         "now".to_owned(),
         online.map_or_else(dash, human::duration),
         what,
-        short(&session.user, NAME_MAX),
-        short(&session.calling_number, NAME_MAX),
-        short(&session.lac, NAME_MAX),
+        truncate_cell(&session.user, NAME_MAX),
+        truncate_cell(&session.calling_number, NAME_MAX),
+        truncate_cell(&session.lac, NAME_MAX),
         address.map_or_else(dash, Clone::clone),
         human::octets(session.tx_octets),
         human::octets(session.rx_octets),
@@ -179,7 +179,7 @@ fn there(session: &SessionInfo) -> [String; 9] {
 }
 
 /// Returns the table row for a past call. `times` is the number of consecutive identical attempts.
-fn past(call: &PastCall, times: usize, clock: Clock) -> [String; 9] {
+fn past_call_row(call: &PastCall, times: usize, clock: Clock) -> [String; 9] {
     let lac = if call.lac.is_empty() {
         &call.lac_address
     } else {
@@ -193,10 +193,10 @@ fn past(call: &PastCall, times: usize, clock: Clock) -> [String; 9] {
     [
         clock.at(call.over_unix_s),
         call.online_seconds.map_or_else(dash, human::duration),
-        short(&cause, CAUSE_MAX),
-        short(&call.user, NAME_MAX),
-        short(&call.calling_number, NAME_MAX),
-        short(lac, NAME_MAX),
+        truncate_cell(&cause, CAUSE_MAX),
+        truncate_cell(&call.user, NAME_MAX),
+        truncate_cell(&call.calling_number, NAME_MAX),
+        truncate_cell(lac, NAME_MAX),
         address.map_or_else(dash, Clone::clone),
         human::octets(call.tx_octets),
         human::octets(call.rx_octets),
@@ -204,7 +204,7 @@ fn past(call: &PastCall, times: usize, clock: Clock) -> [String; 9] {
 }
 
 /// Truncates a long text, which would otherwise widen its whole column. `--json` prints the full text.
-fn short(text: &str, most: usize) -> String {
+fn truncate_cell(text: &str, most: usize) -> String {
     let text = names::printable(text);
     match text.char_indices().nth(most) {
         None => or_dash(&text),

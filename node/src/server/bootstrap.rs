@@ -14,22 +14,24 @@ use holdfast_cluster::NodeId;
 use holdfast_cluster::replica::Lineage;
 use holdfast_config::Config;
 use holdfast_runtime::members::Members;
-use holdfast_runtime::members::config_consistency::Agreement;
-use holdfast_runtime::members::joining::Knock;
-use holdfast_runtime::peers::{Frame, Hello, Past, PeerEvents, Peers, PeersConfig, PeersHandle, StartError};
+use holdfast_runtime::members::config_consistency::ConfigDigests;
+use holdfast_runtime::members::joining::JoinRequest;
+use holdfast_runtime::peers::{
+    Frame, Hello, PeerEvents, Peers, PeersConfig, PeersHandle, StartError, StoredMembership,
+};
 use holdfast_telemetry::metrics::Metrics;
 use tokio::time::{Instant, sleep};
 
-use super::startup_status::Waits;
+use super::startup_status::StartupStatus;
 
 /// How often the connections are reopened.
-const ROUND: Duration = Duration::from_secs(4);
-const LOOK: Duration = Duration::from_millis(50);
-const KNOCK: Duration = Duration::from_secs(1);
+const RECONNECT_INTERVAL: Duration = Duration::from_secs(4);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const JOIN_REQUEST_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How this node must start, according to the membership history that the other nodes report.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Finding {
+enum BootstrapDecision {
     /// This node is an initial member. The cluster is about to be bootstrapped, or already runs and expects
     /// this node.
     Founds,
@@ -46,13 +48,17 @@ enum Finding {
 ///
 /// # Errors
 /// The transport to the other members cannot be started.
-pub async fn joins(config: &Config, metrics: &Arc<Metrics>, waits: &Waits) -> Result<bool, StartError> {
+pub async fn should_join(
+    config: &Config,
+    metrics: &Arc<Metrics>,
+    waits: &StartupStatus,
+) -> Result<bool, StartError> {
     let me = config.node.id;
     let listed = config.members.iter().map(|member| member.id);
     let others: BTreeSet<NodeId> = listed.filter(|node| *node != me).collect();
     loop {
         let boot = rand::random();
-        let ours = Agreement::of(config).encode();
+        let ours = ConfigDigests::of(config).encode();
         let fresh = Lineage {
             generation: 0,
             fresh: true,
@@ -60,74 +66,80 @@ pub async fn joins(config: &Config, metrics: &Arc<Metrics>, waits: &Waits) -> Re
         let Some(peers) = PeersConfig::of(config, boot, ours, fresh, metrics.clone()) else {
             return Ok(false);
         };
-        let heard = Heard::default();
+        let heard = PeerHistories::default();
         let peers = Peers::start(peers, heard.clone())?;
-        let finding = ask(me, boot, &others, &peers, &heard, waits).await;
+        let finding = wait_for_decision(me, boot, &others, &peers, &heard, waits).await;
         // `stop` blocks until the transport's thread has exited.
         let _ = tokio::task::spawn_blocking(move || peers.stop()).await;
         match finding {
-            Finding::Founds => return Ok(false),
-            Finding::Joins => return Ok(true),
-            Finding::HasLost | Finding::Waits(_) => {}
+            BootstrapDecision::Founds => return Ok(false),
+            BootstrapDecision::Joins => return Ok(true),
+            BootstrapDecision::HasLost | BootstrapDecision::Waits(_) => {}
         }
     }
 }
 
-/// Evaluates the other nodes' reports for up to `ROUND`. Returns early when the node can bootstrap or join.
-async fn ask(
+/// Evaluates the other nodes' reports for up to `RECONNECT_INTERVAL`. Returns early when the node can
+/// bootstrap or join.
+async fn wait_for_decision(
     me: NodeId,
     boot: u64,
     others: &BTreeSet<NodeId>,
     peers: &PeersHandle,
-    heard: &Heard,
-    waits: &Waits,
-) -> Finding {
-    let until = Instant::now() + ROUND;
+    heard: &PeerHistories,
+    waits: &StartupStatus,
+) -> BootstrapDecision {
+    let until = Instant::now() + RECONNECT_INTERVAL;
     loop {
-        let finding = judge(me, others, &heard.pasts());
-        waits.say(finding.waits_for(me));
-        if finding == Finding::HasLost {
-            let knock = Knock { boot, has_lost: true };
+        let finding = decide(me, others, &heard.snapshot());
+        waits.say(finding.wait_reason(me));
+        if finding == BootstrapDecision::HasLost {
+            let knock = JoinRequest { boot, has_lost: true };
             peers.order_all(&knock.encode());
         }
-        if matches!(finding, Finding::Founds | Finding::Joins) || Instant::now() >= until {
+        if matches!(finding, BootstrapDecision::Founds | BootstrapDecision::Joins) || Instant::now() >= until
+        {
             return finding;
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-fn judge(me: NodeId, others: &BTreeSet<NodeId>, heard: &BTreeMap<NodeId, Past>) -> Finding {
+fn decide(
+    me: NodeId,
+    others: &BTreeSet<NodeId>,
+    heard: &BTreeMap<NodeId, StoredMembership>,
+) -> BootstrapDecision {
     let missing = others.iter().filter(|node| !heard.contains_key(node));
     let mut running = heard.values().filter(|past| !past.group.is_empty()).peekable();
     if running.peek().is_none() {
         // A missing node may belong to an existing cluster, so bootstrapping needs a report from every node.
         let missing: Vec<NodeId> = missing.copied().collect();
         return match missing.is_empty() {
-            true => Finding::Founds,
-            false => Finding::Waits(missing),
+            true => BootstrapDecision::Founds,
+            false => BootstrapDecision::Waits(missing),
         };
     }
     let mut belongs = false;
     for past in running.filter(|past| past.group.contains(&me)) {
         // This node was only a learner, so the cluster does not depend on its data.
         if past.learners.contains(&me) {
-            return Finding::Joins;
+            return BootstrapDecision::Joins;
         }
         belongs = true;
         if past.known.contains(&me) {
-            return Finding::HasLost;
+            return BootstrapDecision::HasLost;
         }
     }
     match belongs {
-        true => Finding::Founds,
-        false => Finding::Joins,
+        true => BootstrapDecision::Founds,
+        false => BootstrapDecision::Joins,
     }
 }
 
-impl Finding {
+impl BootstrapDecision {
     /// Describes what the node is waiting for. Returns `None` if it can proceed.
-    fn waits_for(&self, me: NodeId) -> Option<String> {
+    fn wait_reason(&self, me: NodeId) -> Option<String> {
         match self {
             Self::Founds | Self::Joins => None,
             Self::HasLost => Some(format!(
@@ -149,12 +161,12 @@ impl Finding {
 
 /// Under `[cluster] automatic`, sends join requests periodically while this node is not a voter. Runs until
 /// the future is dropped.
-pub async fn knock(config: &Config, members: Option<&Arc<Members>>) -> Infallible {
+pub async fn send_join_requests(config: &Config, members: Option<&Arc<Members>>) -> Infallible {
     let (Some(members), node) = (members.filter(|_| config.is_automatic()), config.node.id) else {
         return pending().await;
     };
     loop {
-        sleep(KNOCK).await;
+        sleep(JOIN_REQUEST_INTERVAL).await;
         if !members.group().voters.contains(&node) || members.is_removed(node) {
             members.knock();
         }
@@ -163,16 +175,16 @@ pub async fn knock(config: &Config, members: Option<&Arc<Members>>) -> Infallibl
 
 /// The membership history that each node reported when it connected.
 #[derive(Clone, Debug, Default)]
-struct Heard(Arc<Mutex<BTreeMap<NodeId, Past>>>);
+struct PeerHistories(Arc<Mutex<BTreeMap<NodeId, StoredMembership>>>);
 
-impl Heard {
-    fn pasts(&self) -> BTreeMap<NodeId, Past> {
+impl PeerHistories {
+    fn snapshot(&self) -> BTreeMap<NodeId, StoredMembership> {
         self.0.lock().expect("nothing panics with the map locked").clone()
     }
 }
 
 /// Only the Hello of each connection is used.
-impl PeerEvents for Heard {
+impl PeerEvents for PeerHistories {
     fn on_frame(&self, _from: NodeId, _frame: Frame) {}
 
     fn on_datagram(&self, _from: NodeId, _octets: Vec<u8>) {}
@@ -193,14 +205,14 @@ mod tests {
 
     /// Returns the decision of node 3 of 3. Each entry of `said` has a reporting node, its Raft members, and
     /// the nodes that have run before.
-    fn finds(said: &[(u64, &[u64], &[u64])]) -> Finding {
-        finds_as(3, said)
+    fn decision(said: &[(u64, &[u64], &[u64])]) -> BootstrapDecision {
+        decision_of_node(3, said)
     }
 
     /// Returns the decision of node `me`. Nodes with an ID of 4 or higher are learners.
-    fn finds_as(me: u64, said: &[(u64, &[u64], &[u64])]) -> Finding {
+    fn decision_of_node(me: u64, said: &[(u64, &[u64], &[u64])]) -> BootstrapDecision {
         let others = [1, 2].map(NodeId::new).into();
-        let past = |group: &[u64], known: &[u64]| Past {
+        let past = |group: &[u64], known: &[u64]| StoredMembership {
             group: NodeId::each(group.iter().copied()),
             known: NodeId::each(known.iter().copied()),
             learners: group
@@ -212,47 +224,56 @@ mod tests {
         let heard = said
             .iter()
             .map(|(node, group, known)| (NodeId::new(*node), past(group, known)));
-        judge(NodeId::new(me), &others, &heard.collect())
+        decide(NodeId::new(me), &others, &heard.collect())
     }
 
     #[test]
-    fn a_cluster_is_founded_when_all_are_there_and_none_remembers_one() {
+    fn bootstraps_when_all_nodes_report_no_existing_cluster() {
         assert_eq!(
-            finds(&[]),
-            Finding::Waits([1, 2].map(NodeId::new).into()),
+            decision(&[]),
+            BootstrapDecision::Waits([1, 2].map(NodeId::new).into()),
             "alone"
         );
-        assert_eq!(finds(&[(2, &[], &[])]), Finding::Waits(vec![NodeId::new(1)]));
-        assert_eq!(finds(&[(1, &[], &[]), (2, &[], &[])]), Finding::Founds);
         assert_eq!(
-            finds(&[(1, &[1, 2, 3], &[1])]),
-            Finding::Founds,
+            decision(&[(2, &[], &[])]),
+            BootstrapDecision::Waits(vec![NodeId::new(1)])
+        );
+        assert_eq!(
+            decision(&[(1, &[], &[]), (2, &[], &[])]),
+            BootstrapDecision::Founds
+        );
+        assert_eq!(
+            decision(&[(1, &[1, 2, 3], &[1])]),
+            BootstrapDecision::Founds,
             "the others have just begun"
         );
     }
 
     #[test]
-    fn who_was_never_part_of_it_joins() {
-        assert_eq!(finds(&[(1, &[1, 2], &[1, 2])]), Finding::Joins);
+    fn new_removed_or_learner_node_joins() {
+        assert_eq!(decision(&[(1, &[1, 2], &[1, 2])]), BootstrapDecision::Joins);
         assert_eq!(
-            finds(&[(1, &[1, 2], &[1, 2, 3])]),
-            Finding::Joins,
+            decision(&[(1, &[1, 2], &[1, 2, 3])]),
+            BootstrapDecision::Joins,
             "it was removed"
         );
-        let half_in = finds_as(4, &[(1, &[1, 2, 4], &[1, 2])]);
+        let half_in = decision_of_node(4, &[(1, &[1, 2, 4], &[1, 2])]);
         assert_eq!(
             half_in,
-            Finding::Joins,
+            BootstrapDecision::Joins,
             "it got half of the table before it ended"
         );
     }
 
     #[test]
-    fn who_was_part_of_it_has_lost_its_disk() {
-        assert_eq!(finds(&[(1, &[1, 2, 3], &[1, 2, 3])]), Finding::HasLost);
+    fn empty_member_that_has_run_before_has_lost_its_disk() {
         assert_eq!(
-            finds(&[(1, &[], &[]), (2, &[1, 2, 3], &[1, 2, 3])]),
-            Finding::HasLost,
+            decision(&[(1, &[1, 2, 3], &[1, 2, 3])]),
+            BootstrapDecision::HasLost
+        );
+        assert_eq!(
+            decision(&[(1, &[], &[]), (2, &[1, 2, 3], &[1, 2, 3])]),
+            BootstrapDecision::HasLost,
             "node 1 has lost its own as well"
         );
     }

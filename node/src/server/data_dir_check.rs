@@ -15,25 +15,25 @@ use holdfast_cluster::NodeId;
 use holdfast_config::Config;
 use holdfast_operator::recovery::obsolete;
 use holdfast_runtime::members::Members;
-use holdfast_runtime::peers::Past;
+use holdfast_runtime::peers::StoredMembership;
 use tokio::time::{Instant, sleep};
 
 const LOG_TARGET: &str = "holdfast::server::data_folder";
 
 /// The file in the data directory that contains the cluster ID.
-const FILE: &str = "cluster";
+const CLUSTER_ID_FILE: &str = "cluster";
 
 /// How long to wait for the Hello of every member, even if enough members have already reported.
-const PATIENCE: Duration = Duration::from_secs(2);
+const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How often to check which members have reported.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How often a waiting node logs a warning.
-const REMINDER: Duration = Duration::from_secs(10);
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Checks that the data directory matches the configuration, without contacting other members.
-pub fn check_folder(config: &Config, past: &Past) -> Result<(), String> {
+pub fn check_against_config(config: &Config, past: &StoredMembership) -> Result<(), String> {
     let folder = config.node.data_dir.display();
     let Some(cluster) = &config.cluster else {
         if past.group == [config.node.id] {
@@ -43,7 +43,7 @@ pub fn check_folder(config: &Config, past: &Past) -> Result<(), String> {
             "the data directory {folder} holds the session table of a cluster of {}, but the configuration \
              has no [cluster] section; restore the [cluster] and [[member]] sections, or set [node] data_dir \
              to another directory",
-            nodes(&past.group)
+            format_nodes(&past.group)
         ));
     };
     // Obsolete data is dangerous only on the sole voter, because any other node cannot serve without a
@@ -52,7 +52,7 @@ pub fn check_folder(config: &Config, past: &Past) -> Result<(), String> {
     if let Some(why) = obsolete::refusal(config).filter(|_| is_only_voter) {
         return Err(why);
     }
-    let file = config.node.data_dir.join(FILE);
+    let file = config.node.data_dir.join(CLUSTER_ID_FILE);
     match fs::read_to_string(&file) {
         Ok(found) if found.trim() == cluster.id => Ok(()),
         Ok(found) => Err(format!(
@@ -62,14 +62,14 @@ pub fn check_folder(config: &Config, past: &Past) -> Result<(), String> {
             cluster.id
         )),
         Err(_) => {
-            note_cluster(&file, &cluster.id);
+            write_cluster_id(&file, &cluster.id);
             Ok(())
         }
     }
 }
 
 /// Writes the cluster ID file. If the disk is full, the next start tries again.
-fn note_cluster(file: &Path, id: &str) {
+fn write_cluster_id(file: &Path, id: &str) {
     if let Err(error) = fs::write(file, format!("{id}\n")) {
         tracing::debug!(target: LOG_TARGET, file = %file.display(), "cannot write the cluster ID to the data directory: {error}");
     }
@@ -77,30 +77,34 @@ fn note_cluster(file: &Path, id: &str) {
 
 /// Waits until enough members have reported their membership history. Returns an error if a report
 /// contradicts this node's log.
-pub async fn compare(config: &Config, memory: Memory<'_>, members: &Members) -> Result<(), String> {
+pub async fn check_against_members(
+    config: &Config,
+    memory: LocalLogState<'_>,
+    members: &Members,
+) -> Result<(), String> {
     let me = config.node.id;
     let others = config.members.len().saturating_sub(1);
     let (started, mut said) = (Instant::now(), Instant::now());
     loop {
         let theirs = members.agreements().pasts();
-        let is_over = started.elapsed() >= PATIENCE || theirs.len() >= others;
+        let is_over = started.elapsed() >= HELLO_TIMEOUT || theirs.len() >= others;
         // After a promotion, the first report may come from a node with obsolete data. A joining node
         // therefore waits for the promoted node's report, which overrules it.
-        let is_certain = is_over || memory != Memory::Joins;
-        if let Some(why) = contradiction(me, memory, &theirs).filter(|_| is_certain) {
+        let is_certain = is_over || memory != LocalLogState::Joins;
+        if let Some(why) = find_mismatch(me, memory, &theirs).filter(|_| is_certain) {
             return Err(format!("{}: {why}", config.node.data_dir.display()));
         }
         let goes_on = match memory {
             // Wait for a majority, because the node could do nothing without a quorum anyway.
-            Memory::None => (theirs.len() + 1) * 2 > others + 1 && is_over,
+            LocalLogState::None => (theirs.len() + 1) * 2 > others + 1 && is_over,
             // A joining node is harmless, because it cannot vote until the members add it.
-            Memory::Joins => is_over,
-            Memory::Of(past) => past.group != [me] || is_over,
+            LocalLogState::Joins => is_over,
+            LocalLogState::Of(past) => past.group != [me] || is_over,
         };
         if goes_on {
             return Ok(());
         }
-        if said.elapsed() > REMINDER {
+        if said.elapsed() > WARNING_INTERVAL {
             said = Instant::now();
             tracing::warn!(
                 target: LOG_TARGET,
@@ -109,23 +113,23 @@ pub async fn compare(config: &Config, memory: Memory<'_>, members: &Members) -> 
                  unreachable"
             );
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 /// The state of a starting node's Raft log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Memory<'a> {
+pub enum LocalLogState<'a> {
     /// The log is empty, and the node will join a running cluster.
     Joins,
     /// The log is empty, and the node is an initial member.
     None,
     /// The log contains this membership history.
-    Of(&'a Past),
+    Of(&'a StoredMembership),
 }
 
-impl<'a> Memory<'a> {
-    pub fn of(past: &'a Past, is_empty: bool, joins: bool) -> Self {
+impl<'a> LocalLogState<'a> {
+    pub fn of(past: &'a StoredMembership, is_empty: bool, joins: bool) -> Self {
         match () {
             () if is_empty && joins => Self::Joins,
             () if is_empty => Self::None,
@@ -136,13 +140,17 @@ impl<'a> Memory<'a> {
 
 /// Returns an error message if another member's report shows that this node has lost its disk or has another
 /// cluster's log.
-fn contradiction(me: NodeId, memory: Memory<'_>, theirs: &BTreeMap<NodeId, Past>) -> Option<String> {
+fn find_mismatch(
+    me: NodeId,
+    memory: LocalLogState<'_>,
+    theirs: &BTreeMap<NodeId, StoredMembership>,
+) -> Option<String> {
     match memory {
-        Memory::None | Memory::Joins => theirs
+        LocalLogState::None | LocalLogState::Joins => theirs
             .iter()
             // A removed node may join again.
             .find(|(_, past)| {
-                past.known.contains(&me) && (memory == Memory::None || past.group.contains(&me))
+                past.known.contains(&me) && (memory == LocalLogState::None || past.group.contains(&me))
             })
             .map(|(node, _)| {
                 format!(
@@ -154,7 +162,7 @@ fn contradiction(me: NodeId, memory: Memory<'_>, theirs: &BTreeMap<NodeId, Past>
                      \"holdfast cluster add ID\" and \"holdfast cluster undrain ID\" on the other member"
                 )
             }),
-        Memory::Of(Past { group, known, .. }) => theirs
+        LocalLogState::Of(StoredMembership { group, known, .. }) => theirs
             .iter()
             .find(|(node, past)| {
                 let shares = |member: &NodeId| *member != me && group.contains(member);
@@ -171,14 +179,14 @@ fn contradiction(me: NodeId, memory: Memory<'_>, theirs: &BTreeMap<NodeId, Past>
                      cluster. To grow a standalone node into a cluster instead, start the other nodes with \
                      empty data directories and [cluster] join = true, then run \"holdfast cluster add ID\" \
                      on this node",
-                    nodes(group),
-                    nodes(&past.group)
+                    format_nodes(group),
+                    format_nodes(&past.group)
                 )
             }),
     }
 }
 
-fn nodes(ids: &[NodeId]) -> String {
+fn format_nodes(ids: &[NodeId]) -> String {
     match ids {
         [] => "no nodes".to_owned(),
         [one] => format!("only node {one}"),
@@ -193,67 +201,89 @@ fn nodes(ids: &[NodeId]) -> String {
 mod tests {
     use super::*;
 
-    fn remembers(group: &[u64], known: &[u64]) -> Past {
-        Past {
+    fn history(group: &[u64], known: &[u64]) -> StoredMembership {
+        StoredMembership {
             group: NodeId::each(group.iter().copied()),
             known: NodeId::each(known.iter().copied()),
             learners: Vec::new(),
         }
     }
 
-    fn heard(said: &[(u64, &[u64], &[u64])]) -> BTreeMap<NodeId, Past> {
+    fn reports(said: &[(u64, &[u64], &[u64])]) -> BTreeMap<NodeId, StoredMembership> {
         said.iter()
-            .map(|(node, group, known)| (NodeId::new(*node), remembers(group, known)))
+            .map(|(node, group, known)| (NodeId::new(*node), history(group, known)))
             .collect()
     }
 
     #[test]
-    fn an_empty_folder_of_a_node_that_has_run_is_a_lost_disk() {
-        let first_start = heard(&[(1, &[1, 2, 3], &[1, 2]), (2, &[1, 2, 3], &[])]);
-        assert_eq!(contradiction(NodeId::new(3), Memory::None, &first_start), None);
-        let later = heard(&[(1, &[1, 2, 3], &[]), (2, &[1, 2, 3], &[1, 2, 3])]);
-        let text = contradiction(NodeId::new(3), Memory::None, &later).expect("lost");
+    fn empty_directory_of_a_node_that_has_run_is_a_lost_disk() {
+        let first_start = reports(&[(1, &[1, 2, 3], &[1, 2]), (2, &[1, 2, 3], &[])]);
+        assert_eq!(
+            find_mismatch(NodeId::new(3), LocalLogState::None, &first_start),
+            None
+        );
+        let later = reports(&[(1, &[1, 2, 3], &[]), (2, &[1, 2, 3], &[1, 2, 3])]);
+        let text = find_mismatch(NodeId::new(3), LocalLogState::None, &later).expect("lost");
         assert!(
             text.contains("node 2 reports that node 3 has run before"),
             "{text}"
         );
-        let behind = remembers(&[1, 2, 3], &[1, 2]);
-        assert_eq!(contradiction(NodeId::new(3), Memory::Of(&behind), &later), None);
+        let behind = history(&[1, 2, 3], &[1, 2]);
+        assert_eq!(
+            find_mismatch(NodeId::new(3), LocalLogState::Of(&behind), &later),
+            None
+        );
     }
 
     #[test]
-    fn who_joins_is_no_member_that_lost_its_disk() {
-        let member = heard(&[(1, &[1, 2, 4], &[1, 2, 4])]);
-        assert!(contradiction(NodeId::new(4), Memory::Joins, &member).is_some());
-        let removed = heard(&[(1, &[1, 2], &[1, 2, 4])]);
-        assert_eq!(contradiction(NodeId::new(4), Memory::Joins, &removed), None);
-        let new = heard(&[(1, &[1, 2, 4], &[1, 2])]);
-        assert_eq!(contradiction(NodeId::new(4), Memory::Joins, &new), None);
+    fn join_is_refused_only_for_a_member_that_lost_its_disk() {
+        let member = reports(&[(1, &[1, 2, 4], &[1, 2, 4])]);
+        assert!(find_mismatch(NodeId::new(4), LocalLogState::Joins, &member).is_some());
+        let removed = reports(&[(1, &[1, 2], &[1, 2, 4])]);
+        assert_eq!(
+            find_mismatch(NodeId::new(4), LocalLogState::Joins, &removed),
+            None
+        );
+        let new = reports(&[(1, &[1, 2, 4], &[1, 2])]);
+        assert_eq!(find_mismatch(NodeId::new(4), LocalLogState::Joins, &new), None);
     }
 
     #[test]
-    fn a_log_of_another_group_is_refused_and_one_that_is_behind_is_not() {
-        let theirs = heard(&[(1, &[1, 2, 3], &[1, 2, 3])]);
-        let alone = remembers(&[3], &[3]);
-        let text = contradiction(NodeId::new(3), Memory::Of(&alone), &theirs).expect("two clusters");
+    fn log_of_another_cluster_is_refused_but_lagging_log_is_accepted() {
+        let theirs = reports(&[(1, &[1, 2, 3], &[1, 2, 3])]);
+        let alone = history(&[3], &[3]);
+        let text = find_mismatch(NodeId::new(3), LocalLogState::Of(&alone), &theirs).expect("two clusters");
         assert!(
             text.contains("only node 3") && text.contains("nodes 1, 2, 3"),
             "{text}"
         );
         // While this node was down, node 4 was added or this node was removed.
-        let three = remembers(&[1, 2, 3], &[1, 2, 3]);
-        let added = heard(&[(4, &[1, 2, 3, 4], &[])]);
-        assert_eq!(contradiction(NodeId::new(3), Memory::Of(&three), &added), None);
-        let removed = heard(&[(1, &[1, 2], &[])]);
-        assert_eq!(contradiction(NodeId::new(3), Memory::Of(&three), &removed), None);
+        let three = history(&[1, 2, 3], &[1, 2, 3]);
+        let added = reports(&[(4, &[1, 2, 3, 4], &[])]);
+        assert_eq!(
+            find_mismatch(NodeId::new(3), LocalLogState::Of(&three), &added),
+            None
+        );
+        let removed = reports(&[(1, &[1, 2], &[])]);
+        assert_eq!(
+            find_mismatch(NodeId::new(3), LocalLogState::Of(&three), &removed),
+            None
+        );
         // A standalone node grows into a cluster by adding empty nodes.
         assert_eq!(
-            contradiction(NodeId::new(3), Memory::Of(&alone), &heard(&[(1, &[], &[])])),
+            find_mismatch(
+                NodeId::new(3),
+                LocalLogState::Of(&alone),
+                &reports(&[(1, &[], &[])])
+            ),
             None
         );
         // This node has removed all other members, and node 1 has not received its removal yet.
-        let last = remembers(&[3], &[1, 2, 3]);
-        let unaware = heard(&[(1, &[1, 3], &[1, 2, 3])]);
-        assert_eq!(contradiction(NodeId::new(3), Memory::Of(&last), &unaware), None);
+        let last = history(&[3], &[1, 2, 3]);
+        let unaware = reports(&[(1, &[1, 3], &[1, 2, 3])]);
+        assert_eq!(
+            find_mismatch(NodeId::new(3), LocalLogState::Of(&last), &unaware),
+            None
+        );
     }
 }

@@ -6,22 +6,22 @@ use holdfast_cluster::limits::{COMMAND_VERSION, OLDEST_COMMAND_VERSION};
 use holdfast_cluster::replica::{Lineage, Replica};
 use holdfast_config::Config;
 use holdfast_io::Inbound;
-use holdfast_operator::recovery::obsolete::Marking;
-use holdfast_runtime::members::config_consistency::{Agreement, Agreements};
-use holdfast_runtime::members::{Heard, Members, witnesses};
-use holdfast_runtime::peers::{self, Past, Peers, PeersConfig};
+use holdfast_operator::recovery::obsolete::MarkWhenSuperseded;
+use holdfast_runtime::members::config_consistency::{ConfigConsistency, ConfigDigests};
+use holdfast_runtime::members::{Members, SharedPeerState, witnesses};
+use holdfast_runtime::peers::{self, Peers, PeersConfig, StoredMembership};
 use holdfast_runtime::table::TableHandle;
-use holdfast_runtime::table::thread::failure_detector::Membership;
-use holdfast_runtime::table::thread::incoming::Incoming;
+use holdfast_runtime::table::thread::failure_detector::FailureDetector;
+use holdfast_runtime::table::thread::incoming::PeerDispatcher;
 use holdfast_telemetry::metrics::Metrics;
 use tokio::sync::mpsc;
 
 /// Connects this node to the other members. Returns `None` on a standalone node. Incoming messages are queued
 /// until the table's thread and the shards run.
-pub fn join(
+pub fn connect_to_members(
     config: &Config,
     boot: u64,
-    past: Past,
+    past: StoredMembership,
     table: &TableHandle,
     shards: &[mpsc::Sender<Inbound>],
     lineage: Lineage,
@@ -30,15 +30,15 @@ pub fn join(
     let Some(cluster) = &config.cluster else {
         return Ok(None);
     };
-    let ours = Agreement::of(config);
+    let ours = ConfigDigests::of(config);
     let Some(mut peers) = PeersConfig::of(config, boot, ours.encode(), lineage, metrics.clone()) else {
         return Ok(None);
     };
     peers.hello.past = past;
-    let agreements = Agreements::new(ours, (OLDEST_COMMAND_VERSION, COMMAND_VERSION));
-    let heard = Arc::new(Heard::new(agreements));
-    let incoming = Incoming::new(table.clone(), shards.to_vec(), heard.clone(), metrics.clone());
-    let incoming = Marking {
+    let agreements = ConfigConsistency::new(ours, (OLDEST_COMMAND_VERSION, COMMAND_VERSION));
+    let heard = Arc::new(SharedPeerState::new(agreements));
+    let incoming = PeerDispatcher::new(table.clone(), shards.to_vec(), heard.clone(), metrics.clone());
+    let incoming = MarkWhenSuperseded {
         events: incoming,
         data_dir: config.node.data_dir.clone(),
     };
@@ -58,10 +58,10 @@ pub fn membership(
     members: &Arc<Members>,
     replica: &Replica,
     metrics: &Arc<Metrics>,
-) -> Membership {
+) -> FailureDetector {
     members.set_shortest_timeout(config);
     let (group, lineage) = (replica.members(), replica.lineage());
-    Membership::new(
+    FailureDetector::new(
         config.node.id,
         boot,
         members.clone(),

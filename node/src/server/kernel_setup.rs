@@ -6,18 +6,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_config::{Config, TunMode};
-use holdfast_io::anycast::{Leash, Presence};
-use holdfast_io::netlink::Untracked;
+use holdfast_io::anycast::{AnycastService, ParentConnection};
+use holdfast_io::netlink::NotrackTable;
 use holdfast_io::process::host;
-use holdfast_io::xdp::{self, Expected, FastPathConfig, Succession};
-use holdfast_io::{Dataplane, KernelRoutes, LeftTun, Pulses, Tun, TunConfig, TunError, clock};
+use holdfast_io::xdp::{self, ConfiguredAddresses, FastPathConfig, RestartHandover};
+use holdfast_io::{
+    Dataplane, InheritedTun, KernelRoutes, ThreadProgressRegistry, Tun, TunConfig, TunError, clock,
+};
 
 use super::StartError;
 
 const LOG_TARGET: &str = "holdfast::server::device";
 
 /// How long to wait for a busy TUN device.
-const TUN_PATIENCE: Duration = Duration::from_secs(5);
+const TUN_BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The time between attempts to open a busy TUN device.
 const TUN_RETRY: Duration = Duration::from_millis(20);
@@ -27,7 +29,7 @@ const TUN_RETRY: Duration = Duration::from_millis(20);
 pub fn open_tun(
     config: &Config,
     queues: usize,
-    left: Option<LeftTun>,
+    left: Option<InheritedTun>,
 ) -> Result<Result<Tun, String>, StartError> {
     if config.tun.enabled == TunMode::Never {
         return Ok(Err("the TUN interface is disabled in the configuration".into()));
@@ -89,7 +91,7 @@ pub fn open_tun(
 /// Opens the TUN device, and retries while it is busy. The kernel can take two seconds to remove the device
 /// of a killed process.
 fn open_when_free(wanted: &TunConfig, queues: usize) -> Result<Tun, TunError> {
-    let deadline = clock::since_boot() + TUN_PATIENCE;
+    let deadline = clock::since_boot() + TUN_BUSY_TIMEOUT;
     loop {
         match Tun::open(wanted, queues) {
             Err(TunError::Busy { .. }) if clock::since_boot() < deadline => std::thread::sleep(TUN_RETRY),
@@ -100,34 +102,34 @@ fn open_when_free(wanted: &TunConfig, queues: usize) -> Result<Tun, TunError> {
 
 /// Starts the heartbeats and route announcements for the anycast address. Returns `None` without an anycast
 /// address or a TUN device.
-pub fn start_presence(
+pub fn start_anycast(
     config: &Config,
     tun: Option<&Tun>,
-    leash: Option<Leash>,
-    pulses: &Arc<Pulses>,
-) -> Result<Option<Arc<Presence>>, StartError> {
+    leash: Option<ParentConnection>,
+    pulses: &Arc<ThreadProgressRegistry>,
+) -> Result<Option<Arc<AnycastService>>, StartError> {
     let Some(tun) = tun else {
         if config.anycast.is_some() {
             tracing::warn!(target: LOG_TARGET, "the anycast address is not announced because there is no TUN interface");
         }
         return Ok(None);
     };
-    Ok(Presence::start(config, tun.link(), leash, pulses)?.map(Arc::new))
+    Ok(AnycastService::start(config, tun.link(), leash, pulses)?.map(Arc::new))
 }
 
 /// Creates the manager of the kernel routes to the TUN device, which change with sessions and reloads.
 pub fn start_routes(
     config: &Config,
     tun: Option<&Tun>,
-    presence: Option<&Presence>,
+    presence: Option<&AnycastService>,
 ) -> Result<Option<KernelRoutes>, StartError> {
     let Some(tun) = tun else { return Ok(None) };
     let present = config.networks().into_iter().collect();
-    let restored = presence.map_or_else(Default::default, Presence::restored);
+    let restored = presence.map_or_else(Default::default, AnycastService::restored);
     Ok(Some(KernelRoutes::open(tun.link(), present, restored)?))
 }
 
-pub fn tun_text(config: &Config, tun: Result<&Tun, &String>) -> String {
+pub fn describe_tun(config: &Config, tun: Result<&Tun, &String>) -> String {
     match tun {
         Ok(_) => format!("up, MTU {}", config.tun.mtu),
         Err(why) if config.tun.enabled == TunMode::Auto => format!("calls are refused: {why}"),
@@ -136,7 +138,7 @@ pub fn tun_text(config: &Config, tun: Result<&Tun, &String>) -> String {
 }
 
 /// Exempts the traffic of subscribers and LACs from connection tracking, unless `[tun] conntrack` is set.
-pub fn pass_over(config: &Config, has_tun: bool) -> Option<Untracked> {
+pub fn exempt_from_conntrack(config: &Config, has_tun: bool) -> Option<NotrackTable> {
     if config.tun.conntrack || !has_tun {
         return None;
     }
@@ -144,7 +146,7 @@ pub fn pass_over(config: &Config, has_tun: bool) -> Option<Untracked> {
     ports.extend(config.uses_ip_transport().then_some(0));
     ports.sort_unstable();
     ports.dedup();
-    let made = Untracked::make(&config.tun.name, &ports);
+    let made = NotrackTable::make(&config.tun.name, &ports);
     made.inspect_err(|error| {
         tracing::error!(
             target: LOG_TARGET,
@@ -156,7 +158,7 @@ pub fn pass_over(config: &Config, has_tun: bool) -> Option<Untracked> {
 }
 
 /// Whether the node listens only on loopback addresses, so that no remote LAC can connect.
-pub fn is_tried_out(config: &Config) -> bool {
+pub fn is_loopback_only(config: &Config) -> bool {
     config
         .node
         .listen
@@ -169,7 +171,7 @@ pub fn is_tried_out(config: &Config) -> bool {
 fn fast_interfaces(config: &Config) -> Option<&[String]> {
     match &config.tun.fast_path {
         _ if config.tun.enabled == TunMode::Never => None,
-        None if is_tried_out(config) => None,
+        None if is_loopback_only(config) => None,
         Some(named) if named.is_empty() => None,
         named => Some(named.as_deref().unwrap_or_default()),
     }
@@ -177,7 +179,7 @@ fn fast_interfaces(config: &Config) -> Option<&[String]> {
 
 /// Starts the fast path if it is enabled. Otherwise the inherited hooks are closed, which detaches the
 /// previous XDP program.
-pub fn start_fast_path(config: &Config, dataplane: &Dataplane, has_tun: bool, succession: Succession) {
+pub fn start_fast_path(config: &Config, dataplane: &Dataplane, has_tun: bool, succession: RestartHandover) {
     let Some(interfaces) = fast_interfaces(config).filter(|_| has_tun) else {
         return;
     };
@@ -185,7 +187,7 @@ pub fn start_fast_path(config: &Config, dataplane: &Dataplane, has_tun: bool, su
         interfaces,
         tun: &config.tun.name,
         listen: dataplane.addresses(),
-        expected: &Expected::of(config),
+        expected: &ConfiguredAddresses::of(config),
         capacity: xdp::capacity(config),
         is_standalone: config.cluster.is_none(),
         simulates_resets: std::env::var("HOLDFAST_FAULT_INJECTION").is_ok_and(|fault| fault == "link-resets"),
@@ -194,8 +196,8 @@ pub fn start_fast_path(config: &Config, dataplane: &Dataplane, has_tun: bool, su
 }
 
 /// Whether the fast path should keep forwarding after the process exits.
-pub fn lingers(config: &Config) -> bool {
+pub fn fast_path_lingers(config: &Config) -> bool {
     fast_interfaces(config).is_some()
         && !config.tun.linger.is_zero()
-        && host::lacks_for_fast_path().is_empty()
+        && host::missing_fast_path_capabilities().is_empty()
 }

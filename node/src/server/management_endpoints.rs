@@ -6,43 +6,43 @@ use std::sync::{Arc, OnceLock};
 use holdfast_config::Config;
 use holdfast_management::api::Listener;
 use holdfast_monitoring::http::exposition::Exposition;
-use holdfast_monitoring::http::{self, Pages};
-use holdfast_operator::Watched;
+use holdfast_monitoring::http::{self, MonitoringSource};
+use holdfast_operator::NodeHealth;
 use holdfast_operator::cluster::frozen;
 use holdfast_telemetry::metrics::{Limit, Metrics};
 
 use super::start::StartError;
-use super::startup_status::{self, Waits};
+use super::startup_status::{self, StartupStatus};
 
 /// The control socket and the HTTP endpoints, with the status that they report during startup.
 #[derive(Debug)]
-pub struct Front {
-    pub waits: Arc<Waits>,
+pub struct ManagementEndpoints {
+    pub waits: Arc<StartupStatus>,
     pub listener: Listener,
     /// The HTTP API and the console, if they are configured.
     pub web: Option<holdfast_web::Server>,
-    pages: Arc<Answers>,
+    pages: Arc<HealthPages>,
     slots: Arc<http::Slots>,
     metrics: Arc<Metrics>,
 }
 
 /// Serves the health and metrics pages: first from the startup status, then from the running node.
 #[derive(Debug)]
-struct Answers {
-    waits: Arc<Waits>,
-    watched: OnceLock<Arc<Watched>>,
+struct HealthPages {
+    waits: Arc<StartupStatus>,
+    watched: OnceLock<Arc<NodeHealth>>,
 }
 
-impl Front {
+impl ManagementEndpoints {
     /// Opens the control socket and the HTTP endpoints. Call it only after this process has locked the data
     /// directory.
     pub async fn open(config: &Config, metrics: &Arc<Metrics>) -> Result<Self, StartError> {
-        let waits = Arc::new(Waits::new(config.node.id));
+        let waits = Arc::new(StartupStatus::new(config.node.id));
         let listener = Listener::bind(&config.api.socket, config.api.mode)?;
         if let Some(group) = &config.api.group {
             listener.give_to(group)?;
         }
-        let pages = Arc::new(Answers {
+        let pages = Arc::new(HealthPages {
             waits: waits.clone(),
             watched: OnceLock::new(),
         });
@@ -102,17 +102,17 @@ impl Front {
     pub async fn during<T>(&self, step: impl Future<Output = T>) -> T {
         tokio::select! {
             done = step => done,
-            never = startup_status::answer(&self.listener, self.waits.clone(), self.metrics.clone()) => match never {},
+            never = startup_status::serve_control_socket(&self.listener, self.waits.clone(), self.metrics.clone()) => match never {},
         }
     }
 
     /// Switches the health and metrics pages from the startup status to the running node.
-    pub fn hand_over(&self, watched: Arc<Watched>) {
+    pub fn hand_over(&self, watched: Arc<NodeHealth>) {
         let _ = self.pages.watched.set(watched);
     }
 }
 
-impl Pages for Answers {
+impl MonitoringSource for HealthPages {
     async fn unwell(&self) -> Vec<String> {
         match self.watched.get() {
             Some(watched) => watched.unwell().await,
@@ -128,7 +128,7 @@ impl Pages for Answers {
     }
 
     fn awaits_next_restart(&self) -> bool {
-        self.watched.get().is_none() && self.waits.is_for_frozen()
+        self.watched.get().is_none() && self.waits.is_waiting_for_frozen_member()
     }
 
     async fn metrics(&self) -> String {

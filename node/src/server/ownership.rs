@@ -11,26 +11,26 @@ use holdfast_runtime::table::{ReplyTo, TableHandle};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::startup_status::waits_for;
+use super::startup_status::describe_wait_reason;
 
 const LOG_TARGET: &str = "holdfast::server::ownership";
 
 /// How long a standalone node may take to become leader and take its groups. A cluster member waits for a
 /// quorum without a timeout.
-const PATIENCE: Duration = Duration::from_secs(10);
+const STANDALONE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How often to check whether the session table has caught up.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A proposal that has no result after this time is repeated.
-const ANSWER: Duration = Duration::from_millis(500);
+const PROPOSAL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How often a node that waits for a quorum logs a warning.
-const REMINDER: Duration = Duration::from_secs(10);
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// An error in taking ownership of the node's groups.
 #[derive(Debug)]
-pub enum TakeError {
+pub enum TakeGroupsError {
     /// The session table does not answer, or rejects the proposal.
     NotReady(String),
     /// This node's configuration conflicts with the cluster's.
@@ -39,42 +39,46 @@ pub enum TakeError {
 
 /// Takes the groups that this node owned before, or all groups on a standalone node. Returns the incarnation
 /// number of this process.
-pub async fn take(table: &TableHandle, config: &Config, members: Option<&Members>) -> Result<u64, TakeError> {
+pub async fn take(
+    table: &TableHandle,
+    config: &Config,
+    members: Option<&Members>,
+) -> Result<u64, TakeGroupsError> {
     let (node, in_cluster) = (config.node.id, members.is_some());
     let (started, mut said) = (Instant::now(), Instant::now());
     loop {
         if table.published().stopped() || table.published().failure().is_some() {
             let why = table.published().failure();
-            return Err(TakeError::NotReady(
+            return Err(TakeGroupsError::NotReady(
                 why.unwrap_or("the session table thread has exited").into(),
             ));
         }
-        if !in_cluster && started.elapsed() > PATIENCE {
-            let text = format!("no answer within {} s", PATIENCE.as_secs());
-            return Err(TakeError::NotReady(text));
+        if !in_cluster && started.elapsed() > STANDALONE_TIMEOUT {
+            let text = format!("no answer within {} s", STANDALONE_TIMEOUT.as_secs());
+            return Err(TakeGroupsError::NotReady(text));
         }
-        if said.elapsed() > REMINDER {
+        if said.elapsed() > WARNING_INTERVAL {
             said = Instant::now();
-            remind(node, started.elapsed(), members);
+            log_wait_reason(node, started.elapsed(), members);
         }
         if table.published().caught_up() {
             let leader = table.published().status().leader_id;
             // The leader's Hello is available here, because it arrives before the leader confirms that this
             // node has caught up.
             if let Some(why) = members.and_then(|members| members.agreements().refusal(leader)) {
-                return Err(TakeError::Disagrees(why));
+                return Err(TakeGroupsError::Disagrees(why));
             }
             let taken = take_once(table, node, in_cluster).await;
-            if let Some(incarnation) = taken.map_err(TakeError::NotReady)? {
+            if let Some(incarnation) = taken.map_err(TakeGroupsError::NotReady)? {
                 return Ok(incarnation);
             }
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-fn remind(node: NodeId, waited: Duration, members: Option<&Members>) {
-    tracing::warn!(target: LOG_TARGET, waited_seconds = waited.as_secs(), "{}", waits_for(node, members));
+fn log_wait_reason(node: NodeId, waited: Duration, members: Option<&Members>) {
+    tracing::warn!(target: LOG_TARGET, waited_seconds = waited.as_secs(), "{}", describe_wait_reason(node, members));
 }
 
 /// Proposes `Take` once, and returns the incarnation number. Returns `None` if the caller must retry.
@@ -88,7 +92,7 @@ async fn take_once(table: &TableHandle, node: NodeId, in_cluster: bool) -> Resul
     table.published().set_generation(generation);
     let (incarnation, (waiter, verdict)) = (take.incarnation, oneshot::channel());
     table.propose(ReplyTo::Waiter(waiter), take);
-    match timeout(ANSWER, verdict).await {
+    match timeout(PROPOSAL_TIMEOUT, verdict).await {
         Ok(Ok(Verdict::Accepted { .. })) => Ok(Some(incarnation)),
         // The local copy of the table was out of date.
         Ok(Ok(Verdict::Refused(Refusal::StaleIncarnation { .. }))) => Ok(None),

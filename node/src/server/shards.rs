@@ -7,10 +7,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use actix::prelude::*;
-use holdfast_control::actors::context::Shared;
+use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::actors::shard::{Inbox, ShardActor};
 use holdfast_control::engine::{Restore, restore_tunnels};
-use holdfast_io::{Pulses, clock};
+use holdfast_io::{ThreadProgressRegistry, clock};
 use holdfast_telemetry::metrics::Counter;
 use tokio::sync::{Mutex, oneshot};
 
@@ -18,7 +18,7 @@ const LOG_TARGET: &str = "holdfast::server::shards";
 
 /// A control thread is considered hung if it handles nothing for this long, not even its 10 ms timer tick. A
 /// long backlog between two ticks, such as restoring all tunnels in a failover, is not a hang.
-const PULSE_LIMIT: Duration = Duration::from_secs(2);
+const HANG_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs one Arbiter per shard, and restarts it if it dies.
 #[derive(Debug)]
@@ -29,13 +29,18 @@ pub struct Supervisor {
 
 impl Supervisor {
     /// Starts all shards.
-    pub fn start(shared: &Arc<Shared>, inboxes: Vec<Arc<Mutex<Inbox>>>, pulses: &Arc<Pulses>) -> Self {
+    pub fn start(
+        shared: &Arc<NodeHandles>,
+        inboxes: Vec<Arc<Mutex<Inbox>>>,
+        pulses: &Arc<ThreadProgressRegistry>,
+    ) -> Self {
         let stopping = Arc::new(AtomicBool::new(false));
         let watchers = inboxes
             .into_iter()
             .enumerate()
             .map(|(index, inbox)| {
-                let watching = watch(shared.clone(), index, inbox, stopping.clone(), pulses.clone());
+                let watching =
+                    supervise_shard(shared.clone(), index, inbox, stopping.clone(), pulses.clone());
                 tokio::spawn(watching)
             })
             .collect();
@@ -52,12 +57,12 @@ impl Supervisor {
 }
 
 /// Starts a shard's Arbiter, and restarts it whenever its root actor ends.
-async fn watch(
-    shared: Arc<Shared>,
+async fn supervise_shard(
+    shared: Arc<NodeHandles>,
     index: usize,
     inbox: Arc<Mutex<Inbox>>,
     stopping: Arc<AtomicBool>,
-    pulses: Arc<Pulses>,
+    pulses: Arc<ThreadProgressRegistry>,
 ) {
     let mut why = Restore::AtStart;
     while !stopping.load(Relaxed) {
@@ -77,7 +82,7 @@ async fn watch(
         let (alive, ended) = oneshot::channel();
         let (node, inbox) = (shared.clone(), inbox.clone());
         let name = format!("control-{index}");
-        let pulse = Arc::new(pulses.sign_on_control(&name, PULSE_LIMIT, clock::since_boot()));
+        let pulse = Arc::new(pulses.sign_on_control(&name, HANG_TIMEOUT, clock::since_boot()));
         let of_actor = pulse.clone();
         arbiter.spawn_fn(move || {
             ShardActor::new(node, index, inbox, alive, of_actor).start();

@@ -11,16 +11,17 @@ use holdfast_cluster::log::{DiskLog, LogError};
 use holdfast_cluster::panics::{self, Panic};
 use holdfast_cluster::replica::{Lineage, Replica, ReplicaConfig, ReplicaError, is_fresh};
 use holdfast_config::{Config, TunMode};
-use holdfast_control::actors::context::{Shared, SystemClock};
+use holdfast_control::actors::context::{NodeHandles, SystemClock};
 use holdfast_control::actors::shard::inbox;
-use holdfast_control::engine::{SharedState, Surroundings};
-use holdfast_io::anycast::{Leash, Presence};
+use holdfast_control::engine::{ControlPlaneState, EngineHandles};
+use holdfast_io::anycast::{AnycastService, ParentConnection};
 use holdfast_io::coa_socket::CoaSocket;
-use holdfast_io::netlink::Untracked;
+use holdfast_io::netlink::NotrackTable;
 use holdfast_io::process::supervisor::is_supervised;
 use holdfast_io::xdp::FastPath;
 use holdfast_io::{
-    Dataplane, Inbound, Passage, Pulses, SocketError, SocketGroup, Tun, TunError, clock, inbound, ipsec,
+    Dataplane, Inbound, InterNodeTransport, SocketError, SocketGroup, ThreadProgressRegistry, Tun, TunError,
+    clock, inbound, ipsec,
 };
 use holdfast_management::api::BindError;
 use holdfast_monitoring::history::{self, History};
@@ -30,30 +31,32 @@ use holdfast_monitoring::watchers::protected_addresses;
 use holdfast_operator::cluster::finalization::Finalization;
 use holdfast_operator::cluster::rolling_restart;
 use holdfast_operator::recovery::{hold_down, obsolete, promotion};
-use holdfast_operator::{Process, Stop, link_resets};
-use holdfast_runtime::accounting::{Checkpoint, interim_interval_s};
-use holdfast_runtime::keeper::{Call, Claim, Deposit, Own};
+use holdfast_operator::{ProcessState, StopReason, link_resets};
+use holdfast_runtime::accounting::{CounterCheckpoint, interim_interval_s};
+use holdfast_runtime::keeper::{Claim, DaemonResources, Deposit, PendingClaim};
 use holdfast_runtime::members::{Members, PeersTransport};
 use holdfast_runtime::messages::ShardSender;
 use holdfast_runtime::peers;
-use holdfast_runtime::radius_sockets::Radius;
-use holdfast_runtime::table::Common;
+use holdfast_runtime::radius_sockets::RadiusHandle;
+use holdfast_runtime::table::RuntimeHandles;
 use holdfast_runtime::table::engine::TableEngine;
-use holdfast_runtime::table::forwarding::inter_node::ToOwner;
+use holdfast_runtime::table::forwarding::inter_node::OwnerForwarder;
 use holdfast_runtime::table::forwarding::packet_path::PacketThreads;
-use holdfast_runtime::table::forwarding::path_mtu::Paths;
-use holdfast_runtime::table::forwarding::route_sync::{PoolNetworks, Reach};
+use holdfast_runtime::table::forwarding::path_mtu::PathMtuLookup;
+use holdfast_runtime::table::forwarding::route_sync::{PoolNetworks, RouteSync};
 use holdfast_runtime::table::indexes::directory::Directory;
 use holdfast_runtime::table::thread::TableThread;
-use holdfast_runtime::table::thread::failure_detector::past;
+use holdfast_runtime::table::thread::failure_detector::stored_membership;
 use holdfast_runtime::table::thread::handle::{self, TableHandle};
 use holdfast_telemetry::metrics::Metrics;
 use tokio::sync::mpsc;
 
-use super::data_dir_check::Memory;
-use super::kernel_setup::{self, is_tried_out, open_tun, pass_over, start_presence, start_routes, tun_text};
-use super::management_endpoints::Front;
-use super::ownership::{self, TakeError};
+use super::data_dir_check::LocalLogState;
+use super::kernel_setup::{
+    self, describe_tun, exempt_from_conntrack, is_loopback_only, open_tun, start_anycast, start_routes,
+};
+use super::management_endpoints::ManagementEndpoints;
+use super::ownership::{self, TakeGroupsError};
 use super::{bootstrap, data_dir_check, join, shards};
 
 const LOG_TARGET: &str = "holdfast::server::start";
@@ -110,22 +113,22 @@ pub enum StartError {
 
 /// A running node.
 pub struct Node {
-    pub(super) shared: Arc<Shared>,
-    pub(super) process: Arc<Process>,
+    pub(super) shared: Arc<NodeHandles>,
+    pub(super) process: Arc<ProcessState>,
     pub(super) table_thread: Option<JoinHandle<()>>,
     pub(super) shards: shards::Supervisor,
-    pub(super) presence: Option<Arc<Presence>>,
+    pub(super) presence: Option<Arc<AnycastService>>,
     /// The sockets for CoA and Disconnect requests, held here until their tasks start.
     pub(super) coa: Vec<CoaSocket>,
     /// The control socket and the HTTP endpoints.
-    pub(super) front: Arc<Front>,
+    pub(super) front: Arc<ManagementEndpoints>,
     /// The task that updates the protected addresses. It starts before the node is ready, and is held here
     /// until the other watchers start.
     pub(super) protecting: Option<tokio::task::JoinHandle<()>>,
     /// Attaches the XDP program to NICs that come into use later.
     pub(super) attaching: tokio::task::JoinHandle<()>,
-    _untracked: Option<Untracked>,
-    _aggregates: crate::aggregates::Thread,
+    _untracked: Option<NotrackTable>,
+    _aggregates: crate::aggregates::ControlThread,
 }
 
 impl Node {
@@ -135,43 +138,45 @@ impl Node {
     /// The function is long because each step needs the results of the earlier steps.
     pub async fn start(
         config: Config,
-        stop: mpsc::Sender<Stop>,
-        leash: Option<Leash>,
+        stop: mpsc::Sender<StopReason>,
+        leash: Option<ParentConnection>,
     ) -> Result<Self, StartError> {
         let count = shard_count(&config);
         let metrics = Arc::new(Metrics::default());
         let boot = rand::random();
         let (table, table_end) = handle::channel(config.node.id, metrics.clone());
         let (senders, mut receivers) = inbound::channels(count);
-        let call = (!is_tried_out(&config)).then(Call::place).unwrap_or_default();
+        let call = (!is_loopback_only(&config))
+            .then(PendingClaim::place)
+            .unwrap_or_default();
         let promoted = promotion::complete(&config).map_err(StartError::Recovery)?;
-        obsolete::set_aside(&config).map_err(StartError::Recovery)?;
+        obsolete::move_to_backup(&config).map_err(StartError::Recovery)?;
         let log = DiskLog::open(&config.node.data_dir)?;
         history::expire(&config);
-        let front = Arc::new(Front::open(&config, &metrics).await?);
+        let front = Arc::new(ManagementEndpoints::open(&config, &metrics).await?);
         let stored = (log, promoted.is_some());
         let entering = enter_cluster(&config, boot, stored, &table, &senders, &metrics, &front);
         let (mut replica, members) = front.during(entering).await?;
         let finalization = Finalization::open(&config, &mut replica);
         let is_alone = members.is_none() || replica.members().all().into_iter().eq([config.node.id]);
-        let mut claim = call.claim(&config, kernel_setup::lingers(&config), is_alone);
+        let mut claim = call.claim(&config, kernel_setup::fast_path_lingers(&config), is_alone);
         // Open the TUN device first, because a socket may be bound to its anycast address. A successful bind
         // then proves that the host has the address, which IP_FREEBIND would hide.
         let tun = open_tun(&config, count, claim.tun.take())?;
         front.open_on_tun(&config).await?;
-        let untracked = pass_over(&config, tun.is_ok());
+        let untracked = exempt_from_conntrack(&config, tun.is_ok());
         let mut sockets = SocketGroup::adopt(&config.node.listen, count, std::mem::take(&mut claim.sockets))?;
-        let over_ip = holdfast_operator::OverIp::open(&config, &mut sockets);
-        let own = what_to_leave(&config, &sockets, tun.as_ref().ok(), &mut claim);
+        let over_ip = holdfast_operator::IpTransportState::open(&config, &mut sockets);
+        let own = resources_for_keeper(&config, &sockets, tun.as_ref().ok(), &mut claim);
         let coa = CoaSocket::open(&config.coa.listen)?;
-        let pulses = Arc::new(Pulses::default());
-        let presence = start_presence(&config, tun.as_ref().ok(), leash, &pulses)?;
-        let (tun_text, has_tun) = (tun_text(&config, tun.as_ref()), tun.is_ok());
+        let pulses = Arc::new(ThreadProgressRegistry::default());
+        let presence = start_anycast(&config, tun.as_ref().ok(), leash, &pulses)?;
+        let (tun_text, has_tun) = (describe_tun(&config, tun.as_ref()), tun.is_ok());
         let routes = start_routes(&config, tun.as_ref().ok(), presence.as_deref())?;
         let gateway = config.gateway();
-        let passage = members
-            .clone()
-            .map(|members| Arc::new(ToOwner::new(table.clone(), members)) as Arc<dyn Passage>);
+        let passage = members.clone().map(|members| {
+            Arc::new(OwnerForwarder::new(table.clone(), members)) as Arc<dyn InterNodeTransport>
+        });
         let dataplane = Dataplane::start(gateway, sockets, tun.ok(), senders, passage, &pulses)?;
         let dataplane = Arc::new(dataplane);
         watch_packet_threads(&dataplane, stop.clone());
@@ -194,7 +199,7 @@ impl Node {
                 .iter_mut()
                 .for_each(|inbox| while inbox.try_recv().is_ok() {});
         }
-        let common = Common {
+        let common = RuntimeHandles {
             ipsec,
             config: Arc::new(ArcSwap::from_pointee(config.clone())),
             table,
@@ -210,10 +215,10 @@ impl Node {
         let mut forwarding = engine.forwarding(
             Box::new(PacketThreads::new(
                 dataplane.clone(),
-                Paths::new(common.config.clone()),
+                PathMtuLookup::new(common.config.clone()),
                 common.ipsec.clone(),
             )),
-            Reach::start(
+            RouteSync::start(
                 PoolNetworks::of(&config),
                 routes,
                 presence.clone(),
@@ -224,7 +229,7 @@ impl Node {
         if let Some(own) = &own {
             forwarding.count_in(own.ledger.clone(), metrics.clone());
         }
-        protected_addresses::before_sessions(&common, replica.table()).await;
+        protected_addresses::install_initial(&common, replica.table()).await;
         let rebuild = || forwarding.rebuild(clock::since_boot(), replica.table());
         front.during(report_panic(&front, rebuild)).await?;
         promoted.unwrap_or_default().restore(&common.directory);
@@ -255,11 +260,11 @@ impl Node {
         let outlook = Arc::default();
         let protecting = protected_addresses::start(common.clone(), Arc::clone(&outlook)).await;
         // Before any actor can change the table, and before the counters are read.
-        front.during(take_over(deposit.clone())).await?;
+        front.during(take_over_fast_path(deposit.clone())).await?;
         tokio::task::spawn_blocking(move || dataplane.fast().map(FastPath::catch_up));
-        let checkpoint = Arc::new(Checkpoint::load(common.clone()));
+        let checkpoint = Arc::new(CounterCheckpoint::load(common.clone()));
         let quality = Quality::start(common.clone())?;
-        let process = Arc::new(Process {
+        let process = Arc::new(ProcessState {
             started: clock::since_boot(),
             has_tun,
             tun_text,
@@ -274,14 +279,14 @@ impl Node {
             space: Arc::default(),
             outlook,
             deposit,
-            is_supervised: is_tried_out(&config) || is_supervised(),
+            is_supervised: is_loopback_only(&config) || is_supervised(),
             onsets: Default::default(),
             fault_injection: std::env::var_os("HOLDFAST_FAULT_INJECTION").is_some(),
         });
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(NodeHandles {
             common,
             engine,
-            radius: Arc::new(Radius::start(Settings::of(&config), metrics)?),
+            radius: Arc::new(RadiusHandle::start(Settings::of(&config), metrics)?),
         });
         hold_down::start(&shared).await;
         shared.engine.publish_limits();
@@ -312,14 +317,14 @@ impl Node {
 
 /// Collects the resources that the keeper will hold after this process exits. If there are none, this also
 /// releases the resources of the previous process.
-fn what_to_leave(
+fn resources_for_keeper(
     config: &Config,
     sockets: &SocketGroup,
     tun: Option<&Tun>,
     claim: &mut Claim,
-) -> Option<Own> {
-    let own = tun.filter(|_| kernel_setup::lingers(config)).and_then(|tun| {
-        let own = Own::new(config, sockets, tun);
+) -> Option<DaemonResources> {
+    let own = tun.filter(|_| kernel_setup::fast_path_lingers(config)).and_then(|tun| {
+        let own = DaemonResources::new(config, sockets, tun);
         own.inspect_err(|error| tracing::warn!(target: LOG_TARGET, "keeper: the fast path stops if the daemon exits: {error}"))
             .ok()
     });
@@ -332,7 +337,7 @@ fn what_to_leave(
 
 /// Attaches the XDP program to the NICs on which attaching resets the link, and waits until those links are
 /// up again.
-async fn attach_at_start(dataplane: &Dataplane, front: &Front) {
+async fn attach_at_start(dataplane: &Dataplane, front: &ManagementEndpoints) {
     if dataplane.fast().is_some_and(FastPath::may_reset_at_start) {
         front
             .during(link_resets::attach(dataplane, |text| front.waits.say(Some(text))))
@@ -341,7 +346,10 @@ async fn attach_at_start(dataplane: &Dataplane, front: &Front) {
     }
 }
 
-fn attach_later(shared: Arc<Shared>, presence: Option<Arc<Presence>>) -> tokio::task::JoinHandle<()> {
+fn attach_later(
+    shared: Arc<NodeHandles>,
+    presence: Option<Arc<AnycastService>>,
+) -> tokio::task::JoinHandle<()> {
     let withdraw = move |is_held| {
         presence
             .iter()
@@ -350,7 +358,7 @@ fn attach_later(shared: Arc<Shared>, presence: Option<Arc<Presence>>) -> tokio::
     tokio::spawn(link_resets::schedule(shared, withdraw))
 }
 
-async fn take_over(deposit: Option<Arc<Deposit>>) -> Result<(), StartError> {
+async fn take_over_fast_path(deposit: Option<Arc<Deposit>>) -> Result<(), StartError> {
     let Some(deposit) = deposit else { return Ok(()) };
     let taken = tokio::task::spawn_blocking(move || deposit.take_over()).await;
     taken
@@ -363,30 +371,32 @@ async fn take_groups(
     config: &Config,
     table: &TableHandle,
     members: Option<&Arc<Members>>,
-    front: &Front,
+    front: &ManagementEndpoints,
 ) -> Result<(), StartError> {
     let taken = tokio::select! {
         taken = ownership::take(table, config, members.map(Arc::as_ref)) => taken,
-        never = bootstrap::knock(config, members) => match never {},
+        never = bootstrap::send_join_requests(config, members) => match never {},
     };
     if let Some(failure) = table.published().table_failure().filter(|failure| failure.panic) {
         return Err(front.waits.fail(failure.clone()).await);
     }
     let incarnation = taken.map_err(|error| match error {
-        TakeError::NotReady(why) => StartError::NotReady(config.node.data_dir.display().to_string(), why),
-        TakeError::Disagrees(why) => StartError::Disagrees(why),
+        TakeGroupsError::NotReady(why) => {
+            StartError::NotReady(config.node.data_dir.display().to_string(), why)
+        }
+        TakeGroupsError::Disagrees(why) => StartError::Disagrees(why),
     })?;
     table.published().set_incarnation(incarnation);
     Ok(())
 }
 
 fn engine_state(
-    common: &Common,
+    common: &RuntimeHandles,
     shards: Vec<ShardSender>,
     replica: &Replica,
     has_tun: bool,
-) -> Arc<SharedState> {
-    let surroundings = Surroundings {
+) -> Arc<ControlPlaneState> {
+    let surroundings = EngineHandles {
         config: common.config.clone(),
         table: common.table.clone(),
         directory: common.directory.clone(),
@@ -400,7 +410,7 @@ fn engine_state(
             common.config.load().tun.enabled,
             TunMode::Never | TunMode::Optional
         );
-    Arc::new(SharedState::new(surroundings, replica.table(), carries))
+    Arc::new(ControlPlaneState::new(surroundings, replica.table(), carries))
 }
 
 fn shard_count(config: &Config) -> usize {
@@ -419,12 +429,12 @@ async fn enter_cluster(
     table: &TableHandle,
     shards: &[mpsc::Sender<Inbound>],
     metrics: &Arc<Metrics>,
-    front: &Front,
+    front: &ManagementEndpoints,
 ) -> Result<(Replica, Option<Arc<Members>>), StartError> {
     let joins = match &config.cluster {
         Some(cluster) if cluster.automatic && is_fresh(&log) => {
             rolling_restart::expect_share(&config.node.data_dir);
-            bootstrap::joins(config, metrics, &front.waits).await?
+            bootstrap::should_join(config, metrics, &front.waits).await?
         }
         cluster => cluster.as_ref().is_some_and(|cluster| cluster.join),
     };
@@ -432,17 +442,18 @@ async fn enter_cluster(
     let lineage = Lineage::of(&log, joins)?;
     let transport = PeersTransport::default();
     let replica = report_panic(front, || open_table(config, boot, joins, log, transport.clone())).await??;
-    let remembered = past(&replica);
-    data_dir_check::check_folder(config, &remembered).map_err(StartError::WrongFolder)?;
-    let members = join::join(config, boot, remembered.clone(), table, shards, lineage, metrics)?;
+    let remembered = stored_membership(&replica);
+    data_dir_check::check_against_config(config, &remembered).map_err(StartError::WrongFolder)?;
+    let members =
+        join::connect_to_members(config, boot, remembered.clone(), table, shards, lineage, metrics)?;
     if let Some(members) = &members {
         front.waits.know(members.clone());
         transport.connect(members.peers().clone());
-        let memory = Memory::of(&remembered, replica.last_index() == 0, joins);
+        let memory = LocalLogState::of(&remembered, replica.last_index() == 0, joins);
         // Skip the check after a promotion: the other members were just found to be down, and traffic pauses
         // until this node is ready.
         if !is_promoted {
-            data_dir_check::compare(config, memory, members)
+            data_dir_check::check_against_members(config, memory, members)
                 .await
                 .map_err(StartError::WrongFolder)?;
         }
@@ -451,7 +462,7 @@ async fn enter_cluster(
 }
 
 /// Runs a step that replays the log or derives state from the table, and turns a panic into a startup error.
-async fn report_panic<T>(front: &Front, step: impl FnOnce() -> T) -> Result<T, StartError> {
+async fn report_panic<T>(front: &ManagementEndpoints, step: impl FnOnce() -> T) -> Result<T, StartError> {
     match panics::catch(step) {
         Ok(done) => Ok(done),
         Err(panic) => Err(front.waits.fail(panic.into()).await),
@@ -503,14 +514,14 @@ fn open_table(
 
 /// Stops the node when a packet thread panics, because that thread's tunnels would no longer respond. The
 /// next start or another node restores all tunnels.
-fn watch_packet_threads(dataplane: &Dataplane, stop: mpsc::Sender<Stop>) {
+fn watch_packet_threads(dataplane: &Dataplane, stop: mpsc::Sender<StopReason>) {
     let mut deaths = dataplane.deaths();
     tokio::spawn(async move {
         let died = deaths.wait_for(Option::is_some).await.map(|shard| *shard);
         if let Ok(Some(shard)) = died {
             let why = format!("the packet thread of shard {shard} panicked");
             // A node that is already stopping needs no second reason.
-            let _ = stop.send(Stop::Broken(why)).await;
+            let _ = stop.send(StopReason::Broken(why)).await;
         }
     });
 }
@@ -518,7 +529,7 @@ fn watch_packet_threads(dataplane: &Dataplane, stop: mpsc::Sender<Stop>) {
 /// Stops the node when the table's thread fails or panics.
 fn watch_table(
     thread: JoinHandle<Result<(), ReplicaError>>,
-    stop: mpsc::Sender<Stop>,
+    stop: mpsc::Sender<StopReason>,
 ) -> Result<JoinHandle<()>, StartError> {
     let watcher = std::thread::Builder::new()
         .name("table-watch".into())
@@ -532,7 +543,7 @@ fn watch_table(
                 ),
             };
             // A node that is already stopping needs no second reason.
-            let _ = stop.blocking_send(Stop::Broken(why));
+            let _ = stop.blocking_send(StopReason::Broken(why));
         })?;
     Ok(watcher)
 }

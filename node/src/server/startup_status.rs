@@ -11,7 +11,7 @@ use holdfast_cluster::NodeId;
 use holdfast_config::Config;
 use holdfast_io::process::service_manager;
 use holdfast_management::api::{
-    self, ApiError, Backend, ClusterOrder, ClusterStatus, ErrorCode, Fault, Listener, Page, ReloadReport,
+    self, ApiError, Backend, ClusterOperation, ClusterStatus, ErrorCode, Fault, Listener, Page, ReloadReport,
     Reply, SessionInfo, SiteInfo, StatusReport, TableFailure, Target, TraceLine, TunnelInfo, WhyReport,
 };
 use holdfast_operator::recovery::promotion::{self, Candidate};
@@ -26,14 +26,14 @@ use super::StartError;
 const LOG_TARGET: &str = "holdfast::server::waiting";
 
 /// A member that can reach the other members is ready within this time.
-const START_PATIENCE: Duration = Duration::from_secs(5);
+const STARTUP_GRACE: Duration = Duration::from_secs(5);
 
 /// A node whose table has panicked during start-up reports that for this long before it exits.
-const FAILURE_SHOWN: Duration = Duration::from_secs(5);
+const FAILURE_EXIT_DELAY: Duration = Duration::from_secs(5);
 
 /// Tracks what a starting node is waiting for.
 #[derive(Debug)]
-pub struct Waits {
+pub struct StartupStatus {
     node: NodeId,
     said: ArcSwapOption<String>,
     members: OnceLock<Arc<Members>>,
@@ -41,7 +41,7 @@ pub struct Waits {
     failure: OnceLock<TableFailure>,
 }
 
-impl Waits {
+impl StartupStatus {
     pub fn new(node: NodeId) -> Self {
         Self {
             node,
@@ -83,10 +83,10 @@ impl Waits {
             tunnel = failure.tunnel_id,
             "{text}"
         );
-        service_manager::status(&text);
+        service_manager::notify_status(&text);
         self.said.store(Some(Arc::new(text.clone())));
         let _ = self.failure.set(failure);
-        sleep(FAILURE_SHOWN).await;
+        sleep(FAILURE_EXIT_DELAY).await;
         StartError::TablePanicked(text)
     }
 
@@ -96,7 +96,7 @@ impl Waits {
     }
 
     /// Whether the node has loaded its table, and can get no further until a frozen member is restarted.
-    pub fn is_for_frozen(&self) -> bool {
+    pub fn is_waiting_for_frozen_member(&self) -> bool {
         let members = self.members.get().filter(|_| self.failure().is_none());
         members.is_some_and(|members| members.waits_for_frozen(self.node))
     }
@@ -109,18 +109,22 @@ impl Waits {
     pub fn text(&self) -> String {
         let what = match &*self.said.load() {
             Some(said) => said.to_string(),
-            None => waits_for(self.node, self.members.get().map(Arc::as_ref)),
+            None => describe_wait_reason(self.node, self.members.get().map(Arc::as_ref)),
         };
         format!("node {} is not ready: {what}", self.node)
     }
 }
 
 /// The control socket's backend during startup. It refuses every command except a promotion.
-struct Waiting(Arc<Waits>);
+struct StartupBackend(Arc<StartupStatus>);
 
 /// Serves the control socket until the future is dropped.
-pub async fn answer(listener: &Listener, waits: Arc<Waits>, metrics: Arc<Metrics>) -> Infallible {
-    let backend = Arc::new(Waiting(waits));
+pub async fn serve_control_socket(
+    listener: &Listener,
+    waits: Arc<StartupStatus>,
+    metrics: Arc<Metrics>,
+) -> Infallible {
+    let backend = Arc::new(StartupBackend(waits));
     let ended = api::serve(listener, backend, metrics).await;
     tracing::warn!(
         target: LOG_TARGET,
@@ -132,21 +136,21 @@ pub async fn answer(listener: &Listener, waits: Arc<Waits>, metrics: Arc<Metrics
 
 /// Reports a waiting cluster member to systemd as started, because the script that started it may have to
 /// start the other members next.
-pub async fn hold_up_nobody(is_member: bool) -> Infallible {
+pub async fn unblock_service_manager(is_member: bool) -> Infallible {
     if !is_member {
         return pending().await;
     }
-    sleep(START_PATIENCE).await;
-    service_manager::started();
-    service_manager::status("starting: loading the session table or waiting for the other members");
+    sleep(STARTUP_GRACE).await;
+    service_manager::notify_ready();
+    service_manager::notify_status("starting: loading the session table or waiting for the other members");
     loop {
-        service_manager::alive();
-        sleep(START_PATIENCE).await;
+        service_manager::notify_watchdog();
+        sleep(STARTUP_GRACE).await;
     }
 }
 
 /// Describes why a starting node is not ready, and the remedy.
-pub fn waits_for(node: NodeId, members: Option<&Members>) -> String {
+pub fn describe_wait_reason(node: NodeId, members: Option<&Members>) -> String {
     match members {
         Some(members) if members.is_removed(node) && members.group().contains(node) => format!(
             "waiting to be added: this node was removed from the cluster while it was down; run \"holdfast \
@@ -178,13 +182,13 @@ pub fn waits_for(node: NodeId, members: Option<&Members>) -> String {
     }
 }
 
-impl Waiting {
+impl StartupBackend {
     fn refusal<T>(&self) -> Result<T, ApiError> {
         Err(ApiError::new(ErrorCode::Unavailable, self.0.text()))
     }
 }
 
-impl Backend for Waiting {
+impl Backend for StartupBackend {
     async fn status(&self, _counters: bool) -> Result<StatusReport, ApiError> {
         self.refusal()
     }
@@ -207,7 +211,7 @@ impl Backend for Waiting {
 
     async fn series(
         &self,
-        _: holdfast_management::api::Subject,
+        _: holdfast_management::api::SeriesSubject,
         _: u64,
     ) -> Result<holdfast_management::api::SeriesReport, ApiError> {
         self.refusal()
@@ -263,9 +267,9 @@ impl Backend for Waiting {
         self.refusal()
     }
 
-    async fn cluster(&self, order: ClusterOrder) -> Result<ClusterStatus, ApiError> {
+    async fn cluster(&self, order: ClusterOperation) -> Result<ClusterStatus, ApiError> {
         match (order, self.0.loaded.get(), self.0.members.get()) {
-            (ClusterOrder::Promote { force }, Some((config, table)), Some(members)) => {
+            (ClusterOperation::Promote { force }, Some((config, table)), Some(members)) => {
                 Candidate {
                     config,
                     members,

@@ -5,32 +5,32 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use holdfast_lns::terminate_cause;
-use holdfast_operator::Stop;
+use holdfast_operator::StopReason;
 use holdfast_operator::cluster::{handover, membership};
 use holdfast_operator::recovery::obsolete;
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::stop_result;
 use holdfast_runtime::accounting::shutdown;
-use holdfast_runtime::messages::TunnelOrder;
+use holdfast_runtime::messages::TunnelCommand;
 use tokio::time::Instant;
 
-use super::DISCONNECT_PATIENCE;
+use super::DISCONNECT_TIMEOUT;
 use super::start::Node;
 
 const LOG_TARGET: &str = "holdfast::server::stop";
 
 /// How often to check whether all tunnels have closed.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How often the close command is repeated. A tunnel that is being restored or was just accepted misses the
 /// first command.
-const REPEAT: Duration = Duration::from_secs(1);
+const CLOSE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Node {
     /// Stops all parts of the node, and returns the exit code of the process.
-    pub async fn stop(mut self, why: Stop) -> ExitCode {
+    pub async fn stop(mut self, why: StopReason) -> ExitCode {
         self.attaching.abort();
-        let keeps = matches!(why, Stop::Keep);
+        let keeps = matches!(why, StopReason::Keep);
         // If the cluster takes over the sessions, LACs must not notice that this node is stopping.
         if !keeps || self.shared.members.is_none() {
             self.shared.engine.gate.closing.store(true, Relaxed);
@@ -39,7 +39,7 @@ impl Node {
             members.announce_stop();
         }
         let deposit = self.process.deposit.clone();
-        let has_sessions = !matches!(why, Stop::Disconnect) && self.shared.directory.sessions() > 0;
+        let has_sessions = !matches!(why, StopReason::Disconnect) && self.shared.directory.sessions() > 0;
         let is_obsolete = || obsolete::is_marked(&self.shared.config.load().node.data_dir);
         let lingers = has_sessions && deposit.as_ref().is_some_and(|one| one.stands_in()) && !is_obsolete();
         // Withdraw the routes first, while the node still serves the packets that routers send meanwhile.
@@ -55,11 +55,11 @@ impl Node {
             .as_ref()
             .filter(|_| keeps && failure.is_none())
         {
-            handover::leave(&self.shared, members).await;
+            handover::hand_over_all_groups(&self.shared, members).await;
             self.shared.engine.gate.closing.store(true, Relaxed);
         }
         let code = match why {
-            Stop::Keep => {
+            StopReason::Keep => {
                 tracing::info!(
                     target: LOG_TARGET,
                     sessions = self.shared.directory.sessions(),
@@ -67,13 +67,13 @@ impl Node {
                 );
                 ExitCode::SUCCESS
             }
-            Stop::Disconnect => {
+            StopReason::Disconnect => {
                 self.disconnect_all().await;
                 let radius = &self.shared.radius;
-                shutdown::tell_servers(&self.shared, radius, DISCONNECT_PATIENCE).await;
+                shutdown::flush_at_shutdown(&self.shared, radius, DISCONNECT_TIMEOUT).await;
                 ExitCode::SUCCESS
             }
-            Stop::Broken(why) => {
+            StopReason::Broken(why) => {
                 let remedy = failure.cloned().unwrap_or_default().remedy();
                 tracing::error!(
                     target: LOG_TARGET,
@@ -87,7 +87,7 @@ impl Node {
         self.shards.stop().await;
         if self.shared.members.is_some() {
             // Transfer the leadership, so that no election is needed.
-            if let Some(leader) = membership::hand_over(&self.shared).await {
+            if let Some(leader) = membership::transfer_leadership(&self.shared).await {
                 tracing::info!(target: LOG_TARGET, leader = leader.get(), "transferred the leadership");
             }
         }
@@ -115,15 +115,15 @@ impl Node {
     async fn disconnect_all(&self) {
         let sessions = self.own_sessions();
         tracing::info!(target: LOG_TARGET, sessions, "disconnecting all sessions of this node");
-        let deadline = Instant::now() + DISCONNECT_PATIENCE;
+        let deadline = Instant::now() + DISCONNECT_TIMEOUT;
         let mut close = Instant::now();
         while Instant::now() < deadline {
             if Instant::now() >= close {
-                close += REPEAT;
+                close += CLOSE_RETRY_INTERVAL;
                 self.close_tunnels();
             }
-            tokio::time::sleep(LOOK).await;
-            if self.everyone_has_heard() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            if self.is_disconnect_complete() {
                 return;
             }
         }
@@ -136,13 +136,13 @@ impl Node {
         let live = self.shared.directory.live_tunnels();
         for tunnel in live.into_iter().filter(|tunnel| published.owns(*tunnel)) {
             let result = ResultCode::new(stop_result::SHUTTING_DOWN);
-            let order = TunnelOrder::Close(result, terminate_cause::NAS_REBOOT);
+            let order = TunnelCommand::Close(result, terminate_cause::NAS_REBOOT);
             self.shared.engine.order_tunnel(tunnel, order);
         }
     }
 
     /// Whether this node has no sessions left, and the LACs have acknowledged every StopCCN.
-    fn everyone_has_heard(&self) -> bool {
+    fn is_disconnect_complete(&self) -> bool {
         let published = self.shared.table.published();
         self.own_sessions() == 0 && self.shared.directory.all_quiet(|tunnel| published.owns(tunnel))
     }

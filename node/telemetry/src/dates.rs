@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_offset_counts_and_a_time_without_one_is_local() {
+    fn explicit_offset_applies_and_local_time_is_the_default() {
         let parse = |text| parse_unix_s(text, |_| UtcOffset::from_hms(6, 0, 0).expect("an offset"));
         for text in [
             "2026-12-24T18:00:00Z",

@@ -31,7 +31,7 @@ pub use crate::throttled;
 const LINES_PER_SECOND: usize = 5;
 /// Additional lines per second for LACs that had no line in that second, so that one flapping LAC does not
 /// hide the others.
-const OTHERS_PER_SECOND: usize = 5;
+const OTHER_LAC_LINES_PER_SECOND: usize = 5;
 /// Bytes of a peer's text that [`Escaped`] shows: enough for the longest user name of PAP and RADIUS.
 const SHOWN_BYTES: usize = 255;
 
@@ -135,7 +135,7 @@ impl Throttle {
             window.start = now;
             window.lines.clear();
         }
-        if window.lines.len() < self.lines + OTHERS_PER_SECOND {
+        if window.lines.len() < self.lines + OTHER_LAC_LINES_PER_SECOND {
             let lac = lac();
             let is_another = lac.is_some() && !window.lines.contains(&lac);
             if window.lines.len() < self.lines || is_another {
@@ -192,14 +192,15 @@ pub fn counters() -> Vec<CounterRow> {
     ]
 }
 
-/// A peer's text for a log line: [`names::shown`], truncated after 255 bytes. JSON and search keys use [`names::text`] instead.
+/// A peer's text for a log line: [`names::escape_for_display`], truncated after 255 bytes. JSON and search
+/// keys use [`names::text`] instead.
 #[derive(Clone, Copy, Debug)]
 pub struct Escaped<'a>(pub &'a [u8]);
 
 impl fmt::Display for Escaped<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let shown = &self.0[..self.0.len().min(SHOWN_BYTES)];
-        f.write_str(&names::shown(shown))?;
+        f.write_str(&names::escape_for_display(shown))?;
         match self.0.len() - shown.len() {
             0 => Ok(()),
             more => write!(f, "... ({more} bytes more)"),
@@ -212,7 +213,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flood_is_held_back_and_counted() {
+    fn excess_lines_are_suppressed_and_counted() {
         let throttle = Throttle::new();
         let at = |ms| throttle.admit_at(Duration::from_millis(ms), || None);
         for _ in 0..LINES_PER_SECOND {
@@ -225,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lac_that_floods_does_not_drown_what_is_said_of_others() {
+    fn flood_from_one_lac_does_not_suppress_lines_of_other_lacs() {
         let throttle = Throttle::new();
         let lac = |last: u8| Some(IpAddr::from([192, 0, 2, last]));
         let of = |last, ms| {
@@ -237,12 +238,12 @@ mod tests {
             let written = (0..1_000).filter(|ms| of(1, second * 1_000 + ms)).count();
             assert_eq!(written, LINES_PER_SECOND);
             let others = (2..=200).filter(|last| of(*last, second * 1_000 + 999)).count();
-            assert_eq!(others, OTHERS_PER_SECOND);
+            assert_eq!(others, OTHER_LAC_LINES_PER_SECOND);
         }
     }
 
     #[test]
-    fn each_place_has_its_own_bound() {
+    fn each_call_site_has_its_own_rate_limit() {
         let before = SUPPRESSED.load(Ordering::Relaxed);
         for index in 0..50 {
             throttled!(debug, index, "one place");
@@ -255,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn hostile_octets() {
+    fn untrusted_text_is_escaped_and_truncated() {
         let shown = |octets: &[u8]| Escaped(octets).to_string();
         assert_eq!(shown(b"lac1.example"), "lac1.example");
         assert_eq!(

@@ -63,13 +63,13 @@ pub struct LimitRow {
 }
 
 /// Marks a value in a [`LimitCell`] as not set.
-const NONE: u64 = u64::MAX;
+const UNSET: u64 = u64::MAX;
 
 impl Default for Metrics {
     fn default() -> Self {
         let limits = std::array::from_fn(|_| LimitCell {
-            value: AtomicU64::new(NONE),
-            current: AtomicU64::new(NONE),
+            value: AtomicU64::new(UNSET),
+            current: AtomicU64::new(UNSET),
             hits: AtomicU64::new(0),
         });
         Self {
@@ -135,7 +135,7 @@ impl Metrics {
 
     /// Returns all limits, in the order of their definition.
     pub fn limits(&self) -> Vec<LimitRow> {
-        let figure = |cell: &AtomicU64| Some(cell.load(Ordering::Relaxed)).filter(|value| *value != NONE);
+        let figure = |cell: &AtomicU64| Some(cell.load(Ordering::Relaxed)).filter(|value| *value != UNSET);
         let row = |limit: &Limit| {
             let cell = &self.limits[*limit as usize];
             LimitRow {
@@ -184,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn counts_and_shows_all() {
+    fn counter_report_includes_incremented_and_zero_counters() {
         let metrics = Metrics::default();
         metrics.count(Counter::SccrqReceived);
         metrics.add(Counter::PoolExhausted, 3);
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_show_what_is_known() {
+    fn limit_report_has_values_only_where_they_were_set() {
         let metrics = Metrics::default();
         metrics.set_limit(Limit::HalfOpen, 1000);
         metrics.set_current(Limit::HalfOpen, 7);

@@ -1,7 +1,7 @@
 //! Escapes and compares names that a peer chose: user names, calling numbers and host names.
 //!
 //! A name can contain any bytes, but JSON and the command line need Unicode, and a terminal must not get
-//! control characters. Unsafe bytes are therefore escaped as `\x{fc}`. [`text`] and [`shown`] write this
+//! control characters. Unsafe bytes are therefore escaped as `\x{fc}`. [`text`] and [`escape_for_display`] write this
 //! notation and [`bytes`] parses it, so any printed name can be used in a search. The usual `\xfc` is not
 //! used, because ordinary names such as `CORP\xabier` must stay unchanged.
 
@@ -28,7 +28,7 @@ pub fn text(name: &[u8]) -> String {
     text
 }
 
-/// Converts the output of [`text`] or [`shown`], or an operator's input, back to the bytes of the name.
+/// Converts the output of [`text`] or [`escape_for_display`], or an operator's input, back to the bytes of the name.
 pub fn bytes(text: &str) -> Vec<u8> {
     let mut name = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
@@ -41,11 +41,12 @@ pub fn bytes(text: &str) -> Vec<u8> {
 }
 
 /// Escapes a name for a terminal or a log line.
-pub fn shown(name: &[u8]) -> String {
+pub fn escape_for_display(name: &[u8]) -> String {
     printable(&text(name))
 }
 
-/// Makes the result of [`text`], or a sentence that contains one, safe for a terminal. Applying it twice changes nothing.
+/// Makes the result of [`text`], or a sentence that contains one, safe for a terminal. Applying it twice
+/// changes nothing.
 pub fn printable(text: &str) -> String {
     let mut printable = String::with_capacity(text.len());
     for character in text.chars() {
@@ -73,7 +74,8 @@ pub fn eq_folded(one: &[u8], other: &[u8]) -> bool {
     one.eq_ignore_ascii_case(other) || (!(one.is_ascii() && other.is_ascii()) && folded(one) == folded(other))
 }
 
-/// Whether a character could control a terminal, start a new line, reorder the text around it, or hide in a name unseen.
+/// Whether a character could control a terminal, start a new line, reorder the text around it, or hide in a
+/// name unseen.
 pub fn is_unprintable(character: char) -> bool {
     let is_line_or_direction = matches!(
         character,
@@ -119,7 +121,7 @@ pub fn with_realm(name: &[u8], realm: Option<&str>) -> Option<Vec<u8>> {
 }
 
 /// Returns the name and, if applicable, the same name with the default realm added or removed.
-pub fn spellings(name: &[u8], default_realm: Option<&str>) -> Vec<Vec<u8>> {
+pub fn realm_variants(name: &[u8], default_realm: Option<&str>) -> Vec<Vec<u8>> {
     let short = without_realm(name, default_realm);
     let other = with_realm(name, default_realm).or_else(|| (short != name).then(|| short.to_vec()));
     std::iter::once(name.to_vec()).chain(other).collect()
@@ -144,33 +146,33 @@ mod tests {
             &long,
         ] {
             assert_eq!(text(name.as_bytes()), name);
-            assert_eq!(shown(name.as_bytes()), name);
+            assert_eq!(escape_for_display(name.as_bytes()), name);
             assert_eq!(bytes(name), name.as_bytes());
         }
     }
 
     #[test]
-    fn other_bytes_are_escaped() {
+    fn invalid_utf8_and_control_characters_are_escaped() {
         assert_eq!(text(b"j\xfcrgen\0"), r"j\x{fc}rgen\x{00}");
         assert_eq!(text(br"j\x{fc}rgen"), r"j\x{5c}x{fc}rgen");
         assert_eq!(text(b"a\tb"), "a\tb");
-        assert_eq!(shown(b"a\x1b[2J\n"), r"a\x{1b}[2J\x{0a}");
-        assert_eq!(shown("a\u{202e}".as_bytes()), r"a\x{e2}\x{80}\x{ae}");
+        assert_eq!(escape_for_display(b"a\x1b[2J\n"), r"a\x{1b}[2J\x{0a}");
+        assert_eq!(escape_for_display("a\u{202e}".as_bytes()), r"a\x{e2}\x{80}\x{ae}");
     }
 
     #[test]
-    fn letter_case_is_ignored_in_any_language_but_other_bytes_are_not() {
+    fn comparison_ignores_only_unicode_letter_case() {
         assert!(eq_folded(b"Bob@ISP", b"bob@isp") && eq_folded("JÜRGEN".as_bytes(), "jürgen".as_bytes()));
         assert!(eq_folded(b"J\xfc", b"j\xfc") && !eq_folded(b"j\xfc", b"j\xfd"));
     }
 
     proptest! {
         #[test]
-        fn every_form_leads_back_to_the_name(parts in prop::collection::vec(part(), 0..12)) {
+        fn escaped_names_round_trip(parts in prop::collection::vec(part(), 0..12)) {
             let name = parts.concat();
             prop_assert_eq!(&bytes(&text(&name)), &name);
-            prop_assert_eq!(&bytes(&shown(&name)), &name);
-            prop_assert!(!shown(&name).contains(is_unprintable));
+            prop_assert_eq!(&bytes(&escape_for_display(&name)), &name);
+            prop_assert!(!escape_for_display(&name).contains(is_unprintable));
         }
     }
 

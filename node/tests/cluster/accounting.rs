@@ -4,9 +4,9 @@
 use holdfast_host::process::Process;
 use nix::sys::signal::Signal;
 
-use crate::fixture::{POOL, Site};
-use crate::mock_radius::{Heard, INTERIM, OFF, ON, SECRET, START, STOP, Server};
-use crate::subscriber_traffic::{Line, l2tp};
+use crate::fixture::{POOL, TestCluster};
+use crate::mock_radius::{INTERIM, MockRadius, OFF, ON, ReceivedRecord, SECRET, START, STOP};
+use crate::subscriber_traffic::{PingingLac, l2tp_address};
 
 /// The size of an IP packet with an ICMP echo of four payload bytes.
 const PING_OCTETS: u64 = 32;
@@ -18,7 +18,7 @@ const OUTPUT_PACKETS: u8 = 48;
 const CLASS: u8 = 25;
 pub const TERMINATE_CAUSE: u8 = 49;
 
-pub fn radius(server: &Server) -> String {
+pub fn radius_section(server: &MockRadius) -> String {
     let (address, access, accounting) = (server.access.ip(), server.access.port(), server.accounting.port());
     format!(
         "[[radius]]\naddress = \"{address}\"\nauth_port = {access}\nacct_port = {accounting}\nsecret = \"{SECRET}\"\n\
@@ -26,41 +26,47 @@ pub fn radius(server: &Server) -> String {
     )
 }
 
-fn start(site: &Site) -> (Server, Vec<Process>) {
-    let server = Server::start(&site.address(0));
+fn start(site: &TestCluster) -> (MockRadius, Vec<Process>) {
+    let server = MockRadius::start(&site.address(0));
     for node in 1..=3 {
-        site.configure(node, &[1, 2, 3], POOL, &radius(&server));
+        site.configure(node, &[1, 2, 3], POOL, &radius_section(&server));
     }
     let daemons = site.start_three().into();
     (server, daemons)
 }
 
-pub fn until_heard(site: &Site, line: &mut Line, server: &Server, status: u32, times: usize) -> Vec<Heard> {
+pub fn wait_for_records(
+    site: &TestCluster,
+    line: &mut PingingLac,
+    server: &MockRadius,
+    status: u32,
+    times: usize,
+) -> Vec<ReceivedRecord> {
     site.until("the server hears of it", || {
-        line.turn();
-        server.heard(status).len() >= times
+        line.poll();
+        server.records(status).len() >= times
     });
-    server.heard(status)
+    server.records(status)
 }
 
 /// Asserts that all copies of a record are equal, and returns one.
-fn the_one(heard: &[Heard]) -> &Heard {
+fn single_record(heard: &[ReceivedRecord]) -> &ReceivedRecord {
     assert!(heard.windows(2).all(|pair| pair[0] == pair[1]), "{heard:?}");
     &heard[0]
 }
 
 #[test]
-fn a_cluster_says_what_its_subscriber_sent_by_way_of_all_nodes() {
-    let site = Site::new();
+fn stop_record_sums_the_traffic_of_all_nodes() {
+    let site = TestCluster::new();
     let (server, _daemons) = start(&site);
-    let mut line = Line::dial(&site, 1, false);
-    let heard = until_heard(&site, &mut line, &server, START, 1);
-    let start = the_one(&heard).clone();
+    let mut line = PingingLac::dial(&site, 1, false);
+    let heard = wait_for_records(&site, &mut line, &server, START, 1);
+    let start = single_record(&heard).clone();
     assert!(start.attributes.contains(&(CLASS, b"gold".to_vec())), "{start:?}");
     let pings = line.ping_evenly(&site, &[1, 2, 3]);
     line.hang_up();
-    let heard = until_heard(&site, &mut line, &server, STOP, 1);
-    let stop = the_one(&heard);
+    let heard = wait_for_records(&site, &mut line, &server, STOP, 1);
+    let stop = single_record(&heard);
     assert_eq!(stop.name, start.name);
     assert_eq!(stop.number(INPUT_PACKETS), Some(pings));
     assert_eq!(stop.number(OUTPUT_PACKETS), Some(pings));
@@ -68,7 +74,7 @@ fn a_cluster_says_what_its_subscriber_sent_by_way_of_all_nodes() {
         assert_eq!(stop.octets(low, high), u64::from(pings) * PING_OCTETS);
     }
     assert_eq!(stop.number(TERMINATE_CAUSE), Some(2), "Lost Carrier");
-    let order = server.order();
+    let order = server.status_sequence();
     assert_eq!(order.last(), Some(&STOP), "{order:?}");
     assert!(
         order.iter().filter(|status| **status == ON).count() <= 1 && order.first() != Some(&STOP),
@@ -77,85 +83,85 @@ fn a_cluster_says_what_its_subscriber_sent_by_way_of_all_nodes() {
 }
 
 #[test]
-fn s_160_a_server_that_was_dead_hears_all_in_order_even_of_a_cluster_that_was_restarted_meanwhile() {
-    let site = Site::new();
+fn s_160_records_survive_a_server_outage_and_a_cluster_restart_in_order() {
+    let site = TestCluster::new();
     let (server, daemons) = start(&site);
     server.set_silent(true);
-    let mut line = Line::dial(&site, 1, false);
+    let mut line = PingingLac::dial(&site, 1, false);
     let pings = line.ping_evenly(&site, &[1, 2, 3]);
     line.hang_up();
-    until_heard(&site, &mut line, &server, START, 1);
-    line.until_quiet(&site);
+    wait_for_records(&site, &mut line, &server, START, 1);
+    line.until_acknowledged(&site);
     // A clean stop writes the counters, and the pending records are in the Raft log.
     for daemon in daemons {
         daemon.stop(Signal::SIGTERM);
     }
-    assert!(server.heard(STOP).is_empty(), "not before the Start is there");
+    assert!(server.records(STOP).is_empty(), "not before the Start is there");
     server.set_silent(false);
     let _daemons = site.start_three();
-    let stops = until_heard(&site, &mut line, &server, STOP, 1);
-    let stop = the_one(&stops);
+    let stops = wait_for_records(&site, &mut line, &server, STOP, 1);
+    let stop = single_record(&stops);
     assert_eq!(stop.number(INPUT_PACKETS), Some(pings));
-    the_one(&server.heard(START));
+    single_record(&server.records(START));
 }
 
 #[test]
-fn an_owner_that_is_killed_right_after_the_start_leaves_one_session() {
-    let site = Site::new();
+fn failover_right_after_the_start_record_keeps_the_acct_session_id() {
+    let site = TestCluster::new();
     let (server, mut daemons) = start(&site);
     server.set_silent(true);
-    let mut line = Line::dial(&site, 1, false);
-    until_heard(&site, &mut line, &server, START, 1);
+    let mut line = PingingLac::dial(&site, 1, false);
+    wait_for_records(&site, &mut line, &server, START, 1);
     daemons.remove(0).stop(Signal::SIGKILL);
-    site.until_whole(2, &[2, 3]);
-    line.node = l2tp(&site, 2);
-    let before = server.heard(START).len();
-    until_heard(&site, &mut line, &server, START, before + 1);
+    site.until_all_groups_owned(2, &[2, 3]);
+    line.node = l2tp_address(&site, 2);
+    let before = server.records(START).len();
+    wait_for_records(&site, &mut line, &server, START, before + 1);
     server.set_silent(false);
     line.ping_evenly(&site, &[2, 3]);
     line.hang_up();
-    let stops = until_heard(&site, &mut line, &server, STOP, 1);
-    let starts = server.heard(START);
-    assert_eq!(the_one(&starts).name, the_one(&stops).name);
+    let stops = wait_for_records(&site, &mut line, &server, STOP, 1);
+    let starts = server.records(START);
+    assert_eq!(single_record(&starts).name, single_record(&stops).name);
 }
 
 #[test]
-fn an_owner_that_is_killed_amid_an_interim_leaves_counters_that_do_not_fall() {
-    let site = Site::new();
+fn failover_during_an_interim_update_does_not_lower_the_counters() {
+    let site = TestCluster::new();
     let (server, mut daemons) = start(&site);
-    let mut line = Line::dial(&site, 1, false);
-    until_heard(&site, &mut line, &server, START, 1);
+    let mut line = PingingLac::dial(&site, 1, false);
+    wait_for_records(&site, &mut line, &server, START, 1);
     line.ping_evenly(&site, &[1, 2, 3]);
     server.set_silent(true);
     // The first Interim-Update comes 30 to 60 seconds after the Start.
-    let interims = until_heard(&site, &mut line, &server, INTERIM, 1);
+    let interims = wait_for_records(&site, &mut line, &server, INTERIM, 1);
     let shown = interims[0].octets(INPUT_OCTETS.0, INPUT_OCTETS.1);
     daemons.remove(0).stop(Signal::SIGKILL);
-    site.until_whole(2, &[2, 3]);
-    line.node = l2tp(&site, 2);
+    site.until_all_groups_owned(2, &[2, 3]);
+    line.node = l2tp_address(&site, 2);
     server.set_silent(false);
     line.ping_evenly(&site, &[2, 3]);
     line.hang_up();
-    let stops = until_heard(&site, &mut line, &server, STOP, 1);
-    let stop = the_one(&stops);
+    let stops = wait_for_records(&site, &mut line, &server, STOP, 1);
+    let stop = single_record(&stops);
     assert!(
         shown > 0 && stop.octets(INPUT_OCTETS.0, INPUT_OCTETS.1) > shown,
         "{shown}: {stop:?}"
     );
-    the_one(&server.heard(START));
+    single_record(&server.records(START));
 }
 
 /// When all nodes are shut down, the cluster sends its pending records and then Accounting-Off. Shutting down
 /// one node sends neither.
 #[test]
-fn a_cluster_that_is_shut_down_as_a_whole_says_its_last_words() {
-    let site = Site::new();
+fn cluster_shutdown_sends_stop_records_and_then_accounting_off() {
+    let site = TestCluster::new();
     let (server, daemons) = start(&site);
     let Ok([one, two, three]) = <[Process; 3]>::try_from(daemons) else {
         panic!("three")
     };
-    let mut line = Line::dial(&site, 1, false);
-    until_heard(&site, &mut line, &server, START, 1);
+    let mut line = PingingLac::dial(&site, 1, false);
+    wait_for_records(&site, &mut line, &server, START, 1);
     let disconnect = |node: u8| {
         let file = format!("{node}.toml");
         let output = site.holdfast(&["shutdown", "--disconnect", "--config", &file]);
@@ -163,24 +169,29 @@ fn a_cluster_that_is_shut_down_as_a_whole_says_its_last_words() {
     };
     let mut until_ended = |mut daemon: Process| {
         site.until("it ends", || {
-            line.turn();
+            line.poll();
             daemon.status().is_some()
         });
     };
     disconnect(3);
     until_ended(three);
-    assert!(server.heard(OFF).is_empty() && server.heard(STOP).is_empty());
+    assert!(server.records(OFF).is_empty() && server.records(STOP).is_empty());
     disconnect(1);
     disconnect(2);
     until_ended(one);
     until_ended(two);
-    let stops = server.heard(STOP);
+    let stops = server.records(STOP);
     assert_eq!(
-        the_one(&stops).number(TERMINATE_CAUSE),
+        single_record(&stops).number(TERMINATE_CAUSE),
         Some(11),
         "NAS Reboot\n{}",
         site.logs()
     );
-    assert_eq!(server.heard(OFF).len(), 1, "{}", site.logs());
-    assert_eq!(server.order().last(), Some(&OFF), "{:?}", server.order());
+    assert_eq!(server.records(OFF).len(), 1, "{}", site.logs());
+    assert_eq!(
+        server.status_sequence().last(),
+        Some(&OFF),
+        "{:?}",
+        server.status_sequence()
+    );
 }

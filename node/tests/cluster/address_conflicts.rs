@@ -6,26 +6,26 @@ use holdfast_lab::caller::{Call, ConnectedLac};
 use holdfast_ppp_client::Client;
 use holdfast_protocol::SessionId;
 
-use crate::fixture::Site;
-use crate::mock_radius::{SECRET, Server};
+use crate::fixture::TestCluster;
+use crate::mock_radius::{MockRadius, SECRET};
 use crate::test_lac::connect_lac;
 
 /// Three nodes, and a LAC at each of the first two.
-struct Bed {
+struct Fixture {
     lacs: [ConnectedLac; 2],
     calls: u16,
     _daemons: [Process; 3],
-    _radius: Server,
-    site: Site,
+    _radius: MockRadius,
+    site: TestCluster,
 }
 
 /// The index of a LAC, and the ID of one of its calls.
-type Line = (usize, SessionId);
+type CallRef = (usize, SessionId);
 
-impl Bed {
+impl Fixture {
     fn new(policy: &str) -> Self {
-        let site = Site::new();
-        let radius = Server::start(&site.address(0));
+        let site = TestCluster::new();
+        let radius = MockRadius::start(&site.address(0));
         let (address, port) = (radius.access.ip(), radius.access.port());
         let more = format!(
             "[ppp]\naddress_conflict = \"{policy}\"\n\
@@ -57,7 +57,7 @@ impl Bed {
         }
     }
 
-    fn place(&mut self, lac: usize, user: &str) -> Line {
+    fn place_call(&mut self, lac: usize, user: &str) -> CallRef {
         self.calls += 1;
         let call = self.lacs[lac].place_call(self.calls);
         let client = &mut self.lacs[lac].lac.call(call).client;
@@ -65,11 +65,11 @@ impl Bed {
         (lac, call)
     }
 
-    fn call(&self, (lac, call): Line) -> &Call {
+    fn call(&self, (lac, call): CallRef) -> &Call {
         &self.lacs[lac].lac.line.calls[&call]
     }
 
-    fn is_up(&self, line: Line) -> bool {
+    fn is_up(&self, line: CallRef) -> bool {
         self.call(line).client.is_up() && !self.call(line).over
     }
 
@@ -77,33 +77,33 @@ impl Bed {
         let begun = std::time::Instant::now();
         while !happens(self) {
             assert!(
-                begun.elapsed() < holdfast_host::process::PATIENCE,
+                begun.elapsed() < holdfast_host::process::WAIT_TIMEOUT,
                 "{what}: {}",
                 self.site.logs()
             );
-            self.lacs.iter_mut().for_each(ConnectedLac::turn);
+            self.lacs.iter_mut().for_each(ConnectedLac::step);
         }
     }
 
     /// Dials until the call is up or cleared.
-    fn dial(&mut self, lac: usize, user: &str) -> Line {
-        let line = self.place(lac, user);
+    fn dial(&mut self, lac: usize, user: &str) -> CallRef {
+        let line = self.place_call(lac, user);
         self.until(user, |bed| bed.is_up(line) || bed.call(line).over);
         line
     }
 
-    fn until_over(&mut self, line: Line) {
+    fn until_cleared(&mut self, line: CallRef) {
         self.until("the session ends", |bed| bed.call(line).over);
     }
 
-    fn counted(&self, name: &str) -> u64 {
+    fn counter_sum(&self, name: &str) -> u64 {
         (1..=3).map(|node| self.site.counter(node, name)).sum()
     }
 
     /// Asserts that the table has rejected no address, so that no login was repeated.
-    fn assert_decided_at_once(&self) {
+    fn assert_no_login_was_repeated(&self) {
         assert_eq!(
-            self.counted("auth_address_refused_total"),
+            self.counter_sum("auth_address_refused_total"),
             0,
             "{}",
             self.site.logs()
@@ -112,8 +112,8 @@ impl Bed {
 }
 
 #[test]
-fn a_taken_prefix_costs_only_that_prefix_and_the_log_names_the_user() {
-    let mut bed = Bed::new("replace-same-user");
+fn prefix_conflict_keeps_the_session_up_and_logs_the_user() {
+    let mut bed = Fixture::new("replace-same-user");
     let pairs = [
         ("a+2001:db8:1::/64", "same-link+2001:db8:1::/64"),
         ("b+2001:db8:2::/56", "same-delegated+2001:db8:2::/56"),
@@ -128,12 +128,12 @@ fn a_taken_prefix_costs_only_that_prefix_and_the_log_names_the_user() {
         let names_it = |line: &str| line.contains("no IPv6 prefix") && line.contains(second);
         assert!(log.lines().any(names_it), "{second}: {log}");
     }
-    bed.assert_decided_at_once();
+    bed.assert_no_login_was_repeated();
 }
 
 #[test]
 fn a_name_in_another_letter_case_is_the_same_user() {
-    let mut bed = Bed::new("replace-same-user");
+    let mut bed = Fixture::new("replace-same-user");
     for (one, other) in [
         ("bob+192.0.2.9", "BOB+192.0.2.9"),
         ("jürgen+2001:db8:1::/56", "JÜRGEN+2001:db8:1::/56"),
@@ -142,59 +142,62 @@ fn a_name_in_another_letter_case_is_the_same_user() {
         let stale = bed.dial(0, one);
         let new = bed.dial(0, other);
         assert!(bed.is_up(new), "{other}");
-        bed.until_over(stale);
+        bed.until_cleared(stale);
         // The address now goes into hold-down under the other spelling.
         bed.lacs[0].hang_up(new.1.get());
         let again = bed.dial(0, one);
         assert!(bed.is_up(again), "{one}");
     }
-    assert_eq!(bed.counted("prefix_pool_exhausted_total"), 0);
+    assert_eq!(bed.counter_sum("prefix_pool_exhausted_total"), 0);
 
     let lines = [bed.dial(0, "kim"), bed.dial(0, "Kim")];
     assert!(lines.iter().all(|line| bed.is_up(*line)), "two local users");
-    bed.assert_decided_at_once();
+    bed.assert_no_login_was_repeated();
 }
 
 #[test]
-fn the_other_policies_apply_to_prefixes_too() {
-    let mut bed = Bed::new("replace");
+fn replace_and_refuse_policies_apply_to_prefixes() {
+    let mut bed = Fixture::new("replace");
     let old = bed.dial(0, "ada+2001:db8:1::/56");
     let new = bed.dial(0, "bob+2001:db8:1::/56");
-    bed.until_over(old);
+    bed.until_cleared(old);
     assert!(bed.is_up(new));
-    bed.assert_decided_at_once();
+    bed.assert_no_login_was_repeated();
 
-    let mut bed = Bed::new("refuse");
+    let mut bed = Fixture::new("refuse");
     let lines = [(); 2].map(|()| bed.dial(0, "ada+2001:db8:1::/56"));
     assert!(lines.iter().all(|line| bed.is_up(*line)));
-    assert_eq!(bed.counted("prefix_pool_exhausted_total"), 1);
-    assert_eq!(bed.counted("sessions_replaced_total"), 0);
-    bed.assert_decided_at_once();
+    assert_eq!(bed.counter_sum("prefix_pool_exhausted_total"), 1);
+    assert_eq!(bed.counter_sum("sessions_replaced_total"), 0);
+    bed.assert_no_login_was_repeated();
 }
 
 #[test]
-fn logins_at_the_same_moment_are_repeated_once_at_most() {
-    let mut bed = Bed::new("replace-same-user");
+fn concurrent_conflicting_logins_are_retried_at_most_once() {
+    let mut bed = Fixture::new("replace-same-user");
     for second_lac in [0, 1] {
         let twice = format!("twice+192.0.2.{}", 10 + second_lac);
-        let lines = [bed.place(0, &twice), bed.place(second_lac, &twice.to_uppercase())];
+        let lines = [
+            bed.place_call(0, &twice),
+            bed.place_call(second_lac, &twice.to_uppercase()),
+        ];
         bed.until("one of them stays", |bed| {
             let [one, other] = lines;
             (bed.is_up(one) && bed.call(other).over) || (bed.is_up(other) && bed.call(one).over)
         });
         let prefix = format!("2001:db8:{}::/56", 10 + second_lac);
         let both = [
-            bed.place(0, &format!("ada+{prefix}")),
-            bed.place(second_lac, &format!("bob+{prefix}")),
+            bed.place_call(0, &format!("ada+{prefix}")),
+            bed.place_call(second_lac, &format!("bob+{prefix}")),
         ];
         bed.until("both have IPv4", |bed| both.iter().all(|line| bed.is_up(*line)));
     }
     assert!(
-        bed.counted("auth_address_refused_total") <= 2,
+        bed.counter_sum("auth_address_refused_total") <= 2,
         "{}",
         bed.site.logs()
     );
     let logs = bed.site.logs();
     assert!(!logs.contains("actor restarted"), "{logs}");
-    assert_eq!(bed.counted("tunnel_rebirths_total"), 0, "{logs}");
+    assert_eq!(bed.counter_sum("tunnel_rebirths_total"), 0, "{logs}");
 }

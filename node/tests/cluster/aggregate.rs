@@ -5,12 +5,12 @@ use holdfast_lab::caller::ConnectedLac;
 use holdfast_management::api::{AggregateUse, StatusReport};
 use nix::sys::signal::Signal;
 
-use crate::fixture::{Site, text};
+use crate::fixture::{TestCluster, text};
 use crate::test_lac::connect_lac;
 
 const AGGREGATE: &str = "[[aggregate]]\nname = 'carrier'\nrate_up = '64k'\n";
 
-fn upstream(site: &Site, node: u8) -> Option<(AggregateUse, bool)> {
+fn upstream(site: &TestCluster, node: u8) -> Option<(AggregateUse, bool)> {
     let output = site.holdfast(&["status", "--json", "--config", &format!("{node}.toml")]);
     let status: StatusReport = serde_json::from_slice(&output.stdout).ok()?;
     status
@@ -38,8 +38,8 @@ fn flood_until(caller: &mut ConnectedLac, what: &str, mut happens: impl FnMut() 
 }
 
 #[test]
-fn a_reload_limits_existing_sessions_and_every_node_knows_the_bottleneck() {
-    let site = Site::new();
+fn new_aggregate_limits_existing_sessions_and_shows_on_every_node() {
+    let site = TestCluster::new();
     let daemons = site.start_three();
     let mut caller = connect_lac(&site.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);

@@ -11,21 +11,21 @@ use holdfast_host::process::Process;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::fixture::{POOL, Site, member, text};
-use crate::mock_radius::{SECRET, START, STOP, Server};
-use crate::subscriber_traffic::{Line, l2tp};
+use crate::fixture::{POOL, TestCluster, member, text};
+use crate::mock_radius::{MockRadius, SECRET, START, STOP};
+use crate::subscriber_traffic::{PingingLac, l2tp_address};
 
 /// The user name of the only subscriber.
 const USER: &str = "257";
 
 /// Sends CoA and Disconnect requests, and receives their replies.
-struct Client {
+struct CoaClient {
     socket: UdpSocket,
     next: u8,
 }
 
-impl Client {
-    fn new(site: &Site) -> Self {
+impl CoaClient {
+    fn new(site: &TestCluster) -> Self {
         let socket = UdpSocket::bind((site.address(0), 0)).expect("an address of loopback");
         socket
             .set_read_timeout(Some(Duration::from_millis(5)))
@@ -49,17 +49,17 @@ impl Client {
         builder.finish_request(secret.as_bytes()).expect("it fits")
     }
 
-    fn send(&self, site: &Site, node: u8, request: &[u8]) {
+    fn send(&self, site: &TestCluster, node: u8, request: &[u8]) {
         let to = (site.address(node), 3799);
         self.socket.send_to(request, to).expect("sent");
     }
 
     /// Waits for the next reply, and asserts that it comes from `node` and answers the last request.
-    fn answer(&self, site: &Site, line: &mut Line, node: u8) -> Vec<u8> {
+    fn answer(&self, site: &TestCluster, line: &mut PingingLac, node: u8) -> Vec<u8> {
         let mut buffer = [0; 4096];
         let mut answer = Vec::new();
         site.until("there is an answer", || {
-            line.turn();
+            line.poll();
             if let Ok((length, from)) = self.socket.recv_from(&mut buffer) {
                 assert_eq!(from.to_string(), format!("{}:3799", site.address(node)));
                 answer = buffer[..length].to_vec();
@@ -72,8 +72,8 @@ impl Client {
 
     fn ask(
         &mut self,
-        site: &Site,
-        line: &mut Line,
+        site: &TestCluster,
+        line: &mut PingingLac,
         node: u8,
         code: Code,
         fill: impl FnOnce(&mut Builder),
@@ -91,8 +91,8 @@ impl Client {
 }
 
 /// Starts three nodes, and a RADIUS server whose address may send CoA requests.
-fn start(site: &Site) -> (Server, Vec<Process>) {
-    let server = Server::start(&site.address(0));
+fn start(site: &TestCluster) -> (MockRadius, Vec<Process>) {
+    let server = MockRadius::start(&site.address(0));
     let radius = format!(
         "[[radius]]\naddress = \"{}\"\nauth_port = {}\nacct_port = {}\nsecret = \"{SECRET}\"\n",
         server.access.ip(),
@@ -119,11 +119,11 @@ fn start(site: &Site) -> (Server, Vec<Process>) {
 
 // This test is long because the effect of each request depends on the earlier ones.
 #[test]
-fn s_157_s_158_s_159_any_node_carries_out_what_a_server_orders_and_only_that() {
-    let site = Site::new();
+fn s_157_s_158_s_159_any_node_executes_valid_requests_exactly_once() {
+    let site = TestCluster::new();
     let (server, _daemons) = start(&site);
-    let mut line = Line::dial(&site, 1, false);
-    let mut client = Client::new(&site);
+    let mut line = PingingLac::dial(&site, 1, false);
+    let mut client = CoaClient::new(&site);
     let change = |class: &'static str| {
         move |b: &mut Builder| {
             b.text(attribute::USER_NAME, USER);
@@ -132,8 +132,8 @@ fn s_157_s_158_s_159_any_node_carries_out_what_a_server_orders_and_only_that() {
         }
     };
     site.until("the server hears of the session", || {
-        line.turn();
-        !server.heard(START).is_empty()
+        line.poll();
+        !server.records(START).is_empty()
     });
 
     // Node 1 owns the session, but the other nodes have all rows.
@@ -186,10 +186,10 @@ fn s_157_s_158_s_159_any_node_carries_out_what_a_server_orders_and_only_that() {
     let done = client.ask(&site, &mut line, 3, Code::DISCONNECT_REQUEST, end);
     assert_eq!(done, (Code::DISCONNECT_ACK, None), "{}", site.logs());
     site.until("the server hears of the end", || {
-        line.turn();
-        !server.heard(STOP).is_empty()
+        line.poll();
+        !server.records(STOP).is_empty()
     });
-    let stop = &server.heard(STOP)[0];
+    let stop = &server.records(STOP)[0];
     assert_eq!(stop.number(attribute::ACCT_TERMINATE_CAUSE), Some(6));
     let classes = stop
         .attributes
@@ -202,15 +202,15 @@ fn s_157_s_158_s_159_any_node_carries_out_what_a_server_orders_and_only_that() {
 }
 
 /// Disconnects the session through a node that does not own it.
-type Order = fn(&Site, &mut Line);
+type DisconnectFn = fn(&TestCluster, &mut PingingLac);
 
-fn end_by_server(site: &Site, line: &mut Line) {
+fn end_by_server(site: &TestCluster, line: &mut PingingLac) {
     let end = |b: &mut Builder| _ = b.text(attribute::USER_NAME, USER);
-    let done = Client::new(site).ask(site, line, 3, Code::DISCONNECT_REQUEST, end);
+    let done = CoaClient::new(site).ask(site, line, 3, Code::DISCONNECT_REQUEST, end);
     assert_eq!(done, (Code::DISCONNECT_ACK, None), "{}", site.logs());
 }
 
-fn end_by_operator(site: &Site, _: &mut Line) {
+fn end_by_operator(site: &TestCluster, _: &mut PingingLac) {
     let sessions = site.holdfast(&["sessions", "--json", "--config", "3.toml"]);
     let sessions: Value = serde_json::from_slice(&sessions.stdout).expect("JSON");
     let id = format!("{}/{}", sessions[0]["tunnel_id"], sessions[0]["session_id"]);
@@ -220,23 +220,23 @@ fn end_by_operator(site: &Site, _: &mut Line) {
 
 /// The subscriber ignores the termination, which therefore takes time, and the owner is killed meanwhile.
 #[test]
-fn an_end_that_was_acknowledged_comes_though_the_owner_dies() {
-    let site = Site::new();
+fn acknowledged_disconnect_completes_after_the_owner_is_killed() {
+    let site = TestCluster::new();
     let (server, mut daemons) = start(&site);
-    let orders: [(u8, Order); 2] = [(1, end_by_server), (2, end_by_operator)];
+    let orders: [(u8, DisconnectFn); 2] = [(1, end_by_server), (2, end_by_operator)];
     for (owner, order) in orders {
-        let mut line = Line::dial(&site, owner, false);
+        let mut line = PingingLac::dial(&site, owner, false);
         line.deaf = true;
         order(&site, &mut line);
         daemons.remove(0).stop(Signal::SIGKILL);
-        line.node = l2tp(&site, 3);
+        line.node = l2tp_address(&site, 3);
         line.deaf = false;
         site.until("the call is cleared, and the server hears of it", || {
-            line.turn();
-            let names: BTreeSet<_> = server.heard(STOP).into_iter().map(|stop| stop.name).collect();
-            line.is_over() && names.len() == usize::from(owner)
+            line.poll();
+            let names: BTreeSet<_> = server.records(STOP).into_iter().map(|stop| stop.name).collect();
+            line.is_cleared() && names.len() == usize::from(owner)
         });
-        let stops = server.heard(STOP);
+        let stops = server.records(STOP);
         let causes = stops
             .iter()
             .map(|stop| stop.number(attribute::ACCT_TERMINATE_CAUSE));
@@ -249,10 +249,10 @@ fn an_end_that_was_acknowledged_comes_though_the_owner_dies() {
 }
 
 #[test]
-fn without_a_quorum_a_request_gets_no_reply_and_its_retransmission_is_acknowledged_later() {
-    let site = Site::new();
+fn request_without_a_quorum_is_answered_only_on_retransmission() {
+    let site = TestCluster::new();
     let (server, mut daemons) = start(&site);
-    let (mut line, mut client) = (Line::dial(&site, 1, false), Client::new(&site));
+    let (mut line, mut client) = (PingingLac::dial(&site, 1, false), CoaClient::new(&site));
     // This timeout ends the session as soon as it is applied, which must not turn the reply into a NAK.
     let request = client.request(Code::COA_REQUEST, 0, SECRET, |b| {
         b.text(attribute::USER_NAME, USER)
@@ -260,12 +260,12 @@ fn without_a_quorum_a_request_gets_no_reply_and_its_retransmission_is_acknowledg
     });
     crate::fixture::stop_all(daemons.split_off(1), Signal::SIGKILL);
     site.until("the node has noticed", || {
-        line.turn();
+        line.poll();
         site.counter(1, "ride_throughs_total") > 0
     });
     client.send(&site, 1, &request);
     site.until("the node gives up", || {
-        line.turn();
+        line.poll();
         site.counter(1, "coa_unanswered_total") == 1
     });
     assert!(
@@ -274,7 +274,7 @@ fn without_a_quorum_a_request_gets_no_reply_and_its_retransmission_is_acknowledg
         site.logs()
     );
     daemons.push(site.start(2));
-    site.until_whole(1, &[1, 2]);
+    site.until_all_groups_owned(1, &[1, 2]);
     client.send(&site, 1, &request);
     assert_eq!(
         client.answer(&site, &mut line, 1)[0],
@@ -283,17 +283,17 @@ fn without_a_quorum_a_request_gets_no_reply_and_its_retransmission_is_acknowledg
         site.logs()
     );
     site.until("the timeout ends the session", || {
-        line.turn();
-        !server.heard(STOP).is_empty()
+        line.poll();
+        !server.records(STOP).is_empty()
     });
 }
 
 #[test]
 fn the_next_owner_ends_a_session_at_its_expiry_date() {
     const SESSION_TIMEOUT: u32 = 5;
-    let site = Site::new();
+    let site = TestCluster::new();
     let (server, mut daemons) = start(&site);
-    let (mut line, mut client) = (Line::dial(&site, 1, false), Client::new(&site));
+    let (mut line, mut client) = (PingingLac::dial(&site, 1, false), CoaClient::new(&site));
     let end = time::OffsetDateTime::now_utc() + Duration::from_secs(5);
     let date = format!("{}T{}Z", end.date(), end.time());
     let reply = client.ask(&site, &mut line, 2, Code::COA_REQUEST, |b| {
@@ -302,8 +302,8 @@ fn the_next_owner_ends_a_session_at_its_expiry_date() {
     });
     assert_eq!(reply, (Code::COA_ACK, None));
     daemons.remove(0).stop(Signal::SIGKILL);
-    line.node = l2tp(&site, 2);
-    let stops = crate::accounting::until_heard(&site, &mut line, &server, STOP, 1);
+    line.node = l2tp_address(&site, 2);
+    let stops = crate::accounting::wait_for_records(&site, &mut line, &server, STOP, 1);
     assert_eq!(
         stops[0].number(attribute::ACCT_TERMINATE_CAUSE),
         Some(SESSION_TIMEOUT)

@@ -9,7 +9,7 @@ use std::process::{Command, Output, Stdio};
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
-use holdfast_host::process::{PATIENCE, Process};
+use holdfast_host::process::{Process, WAIT_TIMEOUT};
 use holdfast_management::api::{Client, ClientError, Fault, Request};
 use nix::sys::signal::Signal;
 use serde_json::Value;
@@ -25,26 +25,26 @@ pub const CALLS: u16 = 120;
 /// Addresses per test cluster: one for a LAC and four for nodes.
 const ADDRESSES: u8 = 5;
 /// Test clusters per /24. A test process has four such networks.
-const SITES_PER_NETWORK: u8 = 50;
+const CLUSTERS_PER_NETWORK: u8 = 50;
 
 /// A directory with certificates for four nodes, and a loopback address for each.
-pub struct Site {
+pub struct TestCluster {
     pub folder: tempfile::TempDir,
     /// The first three octets of the addresses in 127.0.0.0/8, and the last octet of node 0.
     addresses: ([u8; 3], u8),
 }
 
-impl Site {
+impl TestCluster {
     pub fn new() -> Self {
-        static SITES: AtomicU8 = AtomicU8::new(0);
+        static NEXT_CLUSTER: AtomicU8 = AtomicU8::new(0);
         let [_, _, high, low] = std::process::id().to_be_bytes();
-        let number = SITES.fetch_add(1, Ordering::Relaxed);
-        let network = [0, 0x40, 0x20, 0x60][usize::from(number / SITES_PER_NETWORK)];
+        let number = NEXT_CLUSTER.fetch_add(1, Ordering::Relaxed);
+        let network = [0, 0x40, 0x20, 0x60][usize::from(number / CLUSTERS_PER_NETWORK)];
         let site = Self {
             folder: tempfile::tempdir().expect("a temporary folder"),
             addresses: (
                 [127, (high | 0x80) ^ network, low],
-                ADDRESSES * (number % SITES_PER_NETWORK),
+                ADDRESSES * (number % CLUSTERS_PER_NETWORK),
             ),
         };
         let folder = site.path("pki").display().to_string();
@@ -145,12 +145,12 @@ impl Site {
 
     /// Returns the value of a node's counter, or 0 if the node does not answer.
     pub fn counter(&self, node: u8, name: &str) -> u64 {
-        self.counted(node, "counters", name, "value")
+        self.status_value(node, "counters", name, "value")
     }
 
     /// How often a node has hit a limit; 0 while it does not answer.
     pub fn hits(&self, node: u8, limit: &str) -> u64 {
-        self.counted(node, "limits", limit, "hits")
+        self.status_value(node, "limits", limit, "hits")
     }
 
     /// How often a node has shown a sign of a stall of 200 ms or more. A node may drop PPP frames then, for example
@@ -172,7 +172,7 @@ impl Site {
         serde_json::from_slice(&output.stdout).unwrap_or_default()
     }
 
-    fn counted(&self, node: u8, table: &str, name: &str, key: &str) -> u64 {
+    fn status_value(&self, node: u8, table: &str, name: &str, key: &str) -> u64 {
         let status = self.counters(node);
         let rows = status[table].as_array();
         let row = rows.and_then(|rows| rows.iter().find(|row| row["name"] == name));
@@ -197,15 +197,15 @@ impl Site {
     pub fn start_three(&self) -> [Process; 3] {
         let is_new = self.log(1).is_empty();
         let daemons = [1, 2, 3].map(|node| self.start(node));
-        (1..=3).for_each(|node| self.until_whole(node, &[1, 2, 3]));
+        (1..=3).for_each(|node| self.until_all_groups_owned(node, &[1, 2, 3]));
         if is_new {
-            (1..=3).for_each(|node| self.until_even(node, &[1, 2, 3]));
+            (1..=3).for_each(|node| self.until_balanced(node, &[1, 2, 3]));
         }
         daemons
     }
 
     /// Waits until `node` sees that the shares of `members`, other than witnesses, differ by at most one group.
-    pub fn until_even(&self, node: u8, members: &[u8]) {
+    pub fn until_balanced(&self, node: u8, members: &[u8]) {
         self.until("the shares are even", || {
             let status = self.status(node);
             let serving = members
@@ -224,7 +224,7 @@ impl Site {
     }
 
     /// Waits until `node` sees a leader, and all groups belong to `owners`, which are all alive.
-    pub fn until_whole(&self, node: u8, owners: &[u8]) {
+    pub fn until_all_groups_owned(&self, node: u8, owners: &[u8]) {
         self.until("all groups have a living owner", || {
             let status = self.status(node);
             let groups = owners
@@ -247,10 +247,10 @@ impl Site {
     }
 
     /// Repeats a cluster command on the current leader until it succeeds.
-    pub fn until_ordered(&self, asked: u8, order: &[&str]) {
+    pub fn retry_on_leader(&self, asked: u8, order: &[&str]) {
         let mut said = String::new();
         let started = Instant::now();
-        while started.elapsed() < PATIENCE {
+        while started.elapsed() < WAIT_TIMEOUT {
             let done = self.cluster(self.leader(asked), order);
             if done.status.success() {
                 return;
@@ -264,7 +264,11 @@ impl Site {
     pub fn until(&self, what: &str, mut happens: impl FnMut() -> bool) {
         let started = Instant::now();
         while !happens() {
-            assert!(started.elapsed() < PATIENCE, "in vain: {what}\n{}", self.logs());
+            assert!(
+                started.elapsed() < WAIT_TIMEOUT,
+                "in vain: {what}\n{}",
+                self.logs()
+            );
             std::thread::sleep(Duration::from_millis(50));
         }
     }

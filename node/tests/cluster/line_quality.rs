@@ -11,7 +11,7 @@ use holdfast_management::api::{SeriesReport, SessionInfo};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::fixture::{POOL, Site, others, text};
+use crate::fixture::{POOL, TestCluster, others, text};
 use crate::test_lac::connect_lac;
 
 const ECHO_REQUEST: [u8; 5] = [0xff, 3, 0xc0, 0x21, 9];
@@ -20,8 +20,8 @@ const DELAY: Duration = Duration::from_millis(150);
 /// For each call, the nodes that sent its probes, in order.
 type Probes = Arc<Mutex<BTreeMap<u16, Vec<u8>>>>;
 
-/// Connects calls 1 to `calls`, which are the users 257 and so on. `cpe` gets the call and the number of each probe. The
-/// CPEs answer no keepalives.
+/// Connects calls 1 to `calls`, which are the users 257 and so on. `cpe` gets the call and the number of each
+/// probe. The CPEs answer no keepalives.
 fn dial(
     mut caller: ConnectedLac,
     calls: u16,
@@ -50,7 +50,7 @@ fn place(caller: &mut ConnectedLac, call: u16) {
 }
 
 /// Runs the LAC until a call has received `more` further probes from a node.
-fn probed_by(caller: &mut ConnectedLac, probes: &Probes, (call, node): (u16, u8), more: usize) {
+fn wait_for_probes(caller: &mut ConnectedLac, probes: &Probes, (call, node): (u16, u8), more: usize) {
     let count = || {
         probes
             .lock()
@@ -63,7 +63,7 @@ fn probed_by(caller: &mut ConnectedLac, probes: &Probes, (call, node): (u16, u8)
 }
 
 /// Runs a command while the LAC keeps running, so that echo replies are not delayed.
-fn ask(site: &Site, caller: &mut ConnectedLac, node: u8, command: &str) -> String {
+fn run_command(site: &TestCluster, caller: &mut ConnectedLac, node: u8, command: &str) -> String {
     let file = format!("{node}.toml");
     let args: Vec<&str> = command.split(' ').chain(["--config", &file]).collect();
     let output = std::thread::scope(|scope| {
@@ -76,13 +76,18 @@ fn ask(site: &Site, caller: &mut ConnectedLac, node: u8, command: &str) -> Strin
 
 /// A user's session, and the probes, losses and replies of its line.
 fn session(
-    site: &Site,
+    site: &TestCluster,
     caller: &mut ConnectedLac,
     node: u8,
     user: u16,
 ) -> (SessionInfo, [u64; 3], Option<u64>) {
-    let shown: Value =
-        serde_json::from_str(&ask(site, caller, node, &format!("session {user} --json"))).unwrap_or_default();
+    let shown: Value = serde_json::from_str(&run_command(
+        site,
+        caller,
+        node,
+        &format!("session {user} --json"),
+    ))
+    .unwrap_or_default();
     let series: SeriesReport = serde_json::from_value(shown["series"].clone()).unwrap_or_default();
     let add = |[probes, lost, replies]: [u64; 3], bin: &holdfast_management::api::Measurement| {
         [probes + bin.probes, lost + bin.lost, replies + bin.replies]
@@ -97,18 +102,18 @@ fn session(
 
 #[test]
 fn a_reload_turns_probing_on_for_sessions_that_opened_without_it() {
-    let site = Site::new();
+    let site = TestCluster::new();
     site.configure(1, &[1, 2, 3], POOL, "[quality]\nprobe_interval = '0s'\n");
     let _nodes = site.start_three();
     let (mut caller, probes) = dial(connect_lac(&site.address(1), 1), 1, |_, _| Some(Duration::ZERO));
     site.configure(1, &[1, 2, 3], POOL, "");
-    assert!(ask(&site, &mut caller, 1, "reload").contains("probe_interval"));
-    probed_by(&mut caller, &probes, (1, 1), 2);
+    assert!(run_command(&site, &mut caller, 1, "reload").contains("probe_interval"));
+    wait_for_probes(&mut caller, &probes, (1, 1), 2);
 }
 
 #[test]
 fn loss_and_delay_are_measured_where_packets_arrive_and_survive_a_lost_disk() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let [_first, second, _third] = site.start_three();
     let cpe = |call, probe: usize| match call {
         1..=3 => (!probe.is_multiple_of(8)).then_some(Duration::ZERO),
@@ -116,24 +121,24 @@ fn loss_and_delay_are_measured_where_packets_arrive_and_survive_a_lost_disk() {
         _ => None,
     };
     let (mut caller, probes) = dial(connect_lac(&site.address(2), 1), 5, cpe);
-    probed_by(&mut caller, &probes, (4, 2), 29);
+    wait_for_probes(&mut caller, &probes, (4, 2), 29);
     let mut said = String::new();
     caller.until("the loss is explained", |caller| {
-        probed_by(caller, &probes, (4, 2), 1);
-        said = ask(&site, caller, 3, "why 257");
+        wait_for_probes(caller, &probes, (4, 2), 1);
+        said = run_command(&site, caller, 3, "why 257");
         said.contains("% loss since") && said.contains("as on 2 other lines of this LAC.")
     });
     assert!(said.contains("Check the link to this LAC"), "{said}");
-    assert!(ask(&site, &mut caller, 1, "why 261").contains("the CPE does not answer LCP echoes"));
+    assert!(run_command(&site, &mut caller, 1, "why 261").contains("the CPE does not answer LCP echoes"));
     assert_eq!(session(&site, &mut caller, 1, 261).1, [0; 3]);
-    let graph = ask(&site, &mut caller, 1, "session 257");
+    let graph = run_command(&site, &mut caller, 1, "session 257");
     assert!(
         graph
             .lines()
             .any(|row| row.starts_with("loss ") && row.contains('#')),
         "{graph}"
     );
-    let lacs: Value = serde_json::from_str(&ask(&site, &mut caller, 3, "lacs --json")).unwrap();
+    let lacs: Value = serde_json::from_str(&run_command(&site, &mut caller, 3, "lacs --json")).unwrap();
     assert_eq!(
         (&lacs[0]["sessions"], &lacs[0]["lossy_lines"]),
         (&5.into(), &3.into()),
@@ -141,7 +146,7 @@ fn loss_and_delay_are_measured_where_packets_arrive_and_survive_a_lost_disk() {
     );
     for name in ["any", "LAC-1", "127.0.0.1", "lac-1@127.0.0.1"] {
         assert!(
-            ask(&site, &mut caller, 1, &format!("lac {name}")).contains("lossy lines"),
+            run_command(&site, &mut caller, 1, &format!("lac {name}")).contains("lossy lines"),
             "{name}"
         );
     }
@@ -149,7 +154,7 @@ fn loss_and_delay_are_measured_where_packets_arrive_and_survive_a_lost_disk() {
     // The routers choose another node. Until that node takes over the probing, it relays the replies to the
     // probing node.
     caller.send_to(&site.address(1));
-    probed_by(&mut caller, &probes, (4, 1), 6);
+    wait_for_probes(&mut caller, &probes, (4, 1), 6);
     let (info, before, shortest) = session(&site, &mut caller, 3, 260);
     assert!(
         before[0] >= 25 && before[1] == 0 && shortest >= Some(100_000),
@@ -176,7 +181,7 @@ fn loss_and_delay_are_measured_where_packets_arrive_and_survive_a_lost_disk() {
     });
     second.stop(Signal::SIGKILL);
     fs::remove_dir_all(site.path("2")).unwrap();
-    site.until_whole(1, &[1, 3]);
+    site.until_all_groups_owned(1, &[1, 3]);
     caller.hang_up(4);
     let id = caller.place_call(9);
     caller.lac.call(id).client.name = b"260".to_vec();
@@ -185,7 +190,8 @@ fn loss_and_delay_are_measured_where_packets_arrive_and_survive_a_lost_disk() {
     });
 
     let series = |caller: &mut ConnectedLac, user: u16| {
-        let export: Value = serde_json::from_str(&ask(&site, caller, 1, &format!("export {user}"))).unwrap();
+        let export: Value =
+            serde_json::from_str(&run_command(&site, caller, 1, &format!("export {user}"))).unwrap();
         export["series"].as_array().unwrap().len()
     };
     caller.hang_up(1);
@@ -193,21 +199,21 @@ fn loss_and_delay_are_measured_where_packets_arrive_and_survive_a_lost_disk() {
         session(&site, caller, 1, 257).0.user.is_empty()
     });
     assert_eq!(series(&mut caller, 257), 2, "fine and hourly");
-    ask(&site, &mut caller, 1, "forget 257");
+    run_command(&site, &mut caller, 1, "forget 257");
     caller.until("the series are erased", |caller| series(caller, 257) == 0);
     assert_eq!(series(&mut caller, 258), 2);
 }
 
 #[test]
-fn replies_that_go_to_a_dead_member_are_a_gap_and_real_loss_still_shows() {
-    let site = Site::new();
+fn replies_to_a_dead_member_are_not_counted_as_line_loss() {
+    let site = TestCluster::new();
     let [_first, second, _third] = site.start_three();
     let cpe = |call, probe: usize| (call == 1 || !probe.is_multiple_of(8)).then_some(Duration::ZERO);
     let (mut caller, probes) = dial(connect_lac(&site.address(1), 1), 2, cpe);
     // Every member gets replies first, so that none concludes later that the CPE ignores echoes.
     for node in [1, 3, 2] {
         caller.send_to(&site.address(node));
-        probed_by(&mut caller, &probes, (1, node), 4);
+        wait_for_probes(&mut caller, &probes, (1, node), 4);
     }
     second.stop(Signal::SIGKILL);
     let sent = || probes.lock().unwrap()[&1].len();
@@ -216,7 +222,7 @@ fn replies_that_go_to_a_dead_member_are_a_gap_and_real_loss_still_shows() {
     caller.send_to(&site.address(1));
     let before = session(&site, &mut caller, 1, 258).1[1];
     caller.until("the real loss shows", |caller| {
-        probed_by(caller, &probes, (1, 1), 1);
+        wait_for_probes(caller, &probes, (1, 1), 1);
         session(&site, caller, 1, 258).1[1] > before
     });
     let [measured, lost, _] = session(&site, &mut caller, 1, 257).1;
@@ -225,7 +231,7 @@ fn replies_that_go_to_a_dead_member_are_a_gap_and_real_loss_still_shows() {
 
 /// Places a call whose packets arrive at a node that is not its owner. The last two results are the owner and
 /// that node.
-fn dial_beside_owner(site: &Site, sequencing: bool) -> (ConnectedLac, Probes, u8, u8) {
+fn dial_via_non_owner(site: &TestCluster, sequencing: bool) -> (ConnectedLac, Probes, u8, u8) {
     let mut caller = connect_lac(&site.address(1), 1);
     caller.lac.line.sequencing = sequencing;
     let (mut caller, probes) = dial(caller, 1, |_, _| Some(Duration::ZERO));
@@ -237,9 +243,9 @@ fn dial_beside_owner(site: &Site, sequencing: bool) -> (ConnectedLac, Probes, u8
 
 #[test]
 fn only_the_owner_probes_a_sequenced_session() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let _nodes = site.start_three();
-    let (mut caller, probes, owner, arrival) = dial_beside_owner(&site, true);
+    let (mut caller, probes, owner, arrival) = dial_via_non_owner(&site, true);
     let taken = |node| site.counter(node, "groups_taken_total");
     let before = [1, 2, 3].map(taken);
     caller.until("the line is measured", |caller| {
@@ -252,7 +258,7 @@ fn only_the_owner_probes_a_sequenced_session() {
 
 #[test]
 fn replies_to_probes_keep_a_session_whose_cpe_drops_the_keepalives() {
-    let site = Site::new();
+    let site = TestCluster::new();
     for node in 1..=3 {
         let file = site.path(&format!("{node}.toml"));
         let keepalive = "[ppp]\necho_interval = \"2s\"\necho_failures = 4\n";
@@ -263,14 +269,14 @@ fn replies_to_probes_keep_a_session_whose_cpe_drops_the_keepalives() {
         .unwrap();
     }
     let _nodes = site.start_three();
-    let (mut caller, probes, _, arrival) = dial_beside_owner(&site, false);
-    probed_by(&mut caller, &probes, (1, arrival), 14);
+    let (mut caller, probes, _, arrival) = dial_via_non_owner(&site, false);
+    wait_for_probes(&mut caller, &probes, (1, arrival), 14);
     assert_eq!(session(&site, &mut caller, 1, 257).0.state, "open");
 }
 
 #[test]
-fn the_oldest_series_make_room_and_an_address_is_traced_to_its_holder() {
-    let site = Site::new();
+fn quota_evicts_the_oldest_series_and_why_finds_past_address_holders() {
+    let site = TestCluster::new();
     let now = || SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs();
     site.configure(1, &[1], POOL, "");
     fs::create_dir_all(site.path("1/quality")).unwrap();
@@ -284,7 +290,7 @@ fn the_oldest_series_make_room_and_an_address_is_traced_to_its_holder() {
         .iter()
         .for_each(|file| fs::write(file, vec![0; 400_000]).unwrap());
     let _node = site.start(1);
-    site.until_whole(1, &[1]);
+    site.until_all_groups_owned(1, &[1]);
     let left = || files.each_ref().map(|file| file.exists());
     site.until("the expired file is deleted", || {
         left() == [true, true, true, false]
@@ -292,11 +298,12 @@ fn the_oldest_series_make_room_and_an_address_is_traced_to_its_holder() {
     site.edit(1, |file| format!("{file}[quality]\nmegabytes = 1\n"));
 
     let (mut caller, probes) = dial(connect_lac(&site.address(1), 1), 1, |_, _| Some(Duration::ZERO));
-    probed_by(&mut caller, &probes, (1, 1), 3);
+    wait_for_probes(&mut caller, &probes, (1, 1), 3);
     let (address, then) = (session(&site, &mut caller, 1, 257).0.address.unwrap(), now());
-    probed_by(&mut caller, &probes, (1, 1), 3);
-    let holder =
-        |caller: &mut ConnectedLac, at: u64| ask(&site, caller, 1, &format!("why {address} --at @{at}"));
+    wait_for_probes(&mut caller, &probes, (1, 1), 3);
+    let holder = |caller: &mut ConnectedLac, at: u64| {
+        run_command(&site, caller, 1, &format!("why {address} --at @{at}"))
+    };
     assert!(holder(&mut caller, then).contains(&format!("{address} belonged to \"257\".")));
     caller.hang_up(1);
     caller.until("the history has the session", |caller| {

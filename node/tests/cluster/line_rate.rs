@@ -6,20 +6,20 @@ use holdfast_management::api::SessionInfo;
 use holdfast_protocol::Speeds;
 use nix::sys::signal::Signal;
 
-use crate::fixture::{Site, text};
+use crate::fixture::{TestCluster, text};
 use crate::test_lac::connect_lac;
 
 const POLICY: &str = "[[policy]]\nname = 'dsl'\nrate_down = '80M'\nrate_up = '200M'\nline_percent_down = 90\n\
     line_percent_up = 50\nline_type = 'ethernet'\n";
 
-pub fn session(site: &Site, node: u8) -> SessionInfo {
+pub fn session(site: &TestCluster, node: u8) -> SessionInfo {
     let output = site.holdfast(&["sessions", "--json", "--config", &format!("{node}.toml")]);
     let sessions: Vec<SessionInfo> = serde_json::from_slice(&output.stdout).unwrap_or_default();
     sessions.into_iter().next().unwrap_or_default()
 }
 
 /// Waits until the rate limits match `on_line`, less 50 bytes of overhead per full-size packet.
-fn until_rates(caller: &mut ConnectedLac, site: &Site, node: u8, on_line: Speeds) {
+fn until_rates(caller: &mut ConnectedLac, site: &TestCluster, node: u8, on_line: Speeds) {
     let expected = [on_line.tx, on_line.rx].map(|rate| rate * 1_492 / 1_542);
     caller.until("the rate limits follow the line", |_| {
         let session = session(site, node);
@@ -30,7 +30,7 @@ fn until_rates(caller: &mut ConnectedLac, site: &Site, node: u8, on_line: Speeds
 
 #[test]
 fn the_lower_rate_applies_and_follows_updates_through_a_failover() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let daemons = site.start_three();
     for node in 1..=3 {
         site.edit(node, |file| {

@@ -6,19 +6,19 @@ mod billing;
 use holdfast_lab::caller::ConnectedLac;
 use holdfast_protocol::SessionId;
 
-use crate::fixture::{POOL, Site};
-use crate::mock_radius::{SECRET, Server};
+use crate::fixture::{POOL, TestCluster};
+use crate::mock_radius::{MockRadius, SECRET};
 use crate::test_lac::connect_lac;
 
 const CALL: SessionId = SessionId::new(1).expect("not zero");
 
 /// Dials as user 257, and returns once the subscriber is online or rejected. `online` keeps answering meanwhile.
-fn dial(site: &Site, node: u8, mut online: Option<&mut ConnectedLac>) -> ConnectedLac {
+fn dial(site: &TestCluster, node: u8, mut online: Option<&mut ConnectedLac>) -> ConnectedLac {
     let mut caller = connect_lac(&site.address(node), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     caller.place_call(CALL.get());
     caller.until("the login is decided", |caller| {
-        online.iter_mut().for_each(|other| other.turn());
+        online.iter_mut().for_each(|other| other.step());
         is_up(caller) || caller.lac.line.calls[&CALL].over
     });
     caller
@@ -31,7 +31,7 @@ fn is_up(caller: &ConnectedLac) -> bool {
 
 #[test]
 fn a_second_login_at_another_node_is_rejected_or_replaces_the_first() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let more = "[login]\nduplicate = \"refuse\"\npool = \"q\"\n\
                 [[pool]]\nname = \"q\"\ndefault = false\nprefixes = [\"10.99.0.0/24\"]\n";
     for node in 1..=3 {
@@ -54,9 +54,9 @@ fn a_second_login_at_another_node_is_rejected_or_replaces_the_first() {
 }
 
 #[test]
-fn radius_is_asked_about_the_name_with_the_default_realm() {
-    let site = Site::new();
-    let server = Server::start(&site.address(0));
+fn access_request_has_the_user_name_with_the_default_realm() {
+    let site = TestCluster::new();
+    let server = MockRadius::start(&site.address(0));
     let more = format!(
         "[login]\ndefault_realm = \"isp.example\"\n[[radius]]\naddress = \"{}\"\nauth_port = {}\nacct_port = 0\nsecret = \"{SECRET}\"\n",
         server.access.ip(),
@@ -67,5 +67,5 @@ fn radius_is_asked_about_the_name_with_the_default_realm() {
     }
     let _daemons = site.start_three();
     assert!(is_up(&dial(&site, 1, None)));
-    assert_eq!(server.asked(), [b"257@isp.example"]);
+    assert_eq!(server.requested_users(), [b"257@isp.example"]);
 }

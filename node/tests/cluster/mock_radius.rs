@@ -26,7 +26,7 @@ pub const OFF: u32 = 8;
 
 /// An Accounting-Request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Heard {
+pub struct ReceivedRecord {
     pub status: u32,
     /// Acct-Session-Id.
     pub name: Vec<u8>,
@@ -34,7 +34,7 @@ pub struct Heard {
     pub attributes: Vec<(u8, Vec<u8>)>,
 }
 
-impl Heard {
+impl ReceivedRecord {
     fn of(packet: &Packet) -> Self {
         let attributes: Vec<_> = packet.attributes().map(|a| (a.kind, a.value.to_vec())).collect();
         let status = packet.first(attribute::ACCT_STATUS_TYPE).expect("always there");
@@ -60,8 +60,8 @@ impl Heard {
 }
 
 #[derive(Debug, Default)]
-struct Shared {
-    heard: Mutex<Vec<Heard>>,
+struct ServerState {
+    heard: Mutex<Vec<ReceivedRecord>>,
     /// The user names of Access-Requests.
     asked: Mutex<Vec<Vec<u8>>>,
     /// If set, accounting requests are recorded but not answered.
@@ -70,16 +70,16 @@ struct Shared {
 }
 
 /// The mock server, with one thread for authentication and one for accounting.
-pub struct Server {
+pub struct MockRadius {
     pub access: SocketAddr,
     pub accounting: SocketAddr,
-    shared: Arc<Shared>,
+    shared: Arc<ServerState>,
     threads: Vec<JoinHandle<()>>,
 }
 
-impl Server {
+impl MockRadius {
     pub fn start(address: &str) -> Self {
-        let shared = Arc::new(Shared::default());
+        let shared = Arc::new(ServerState::default());
         let mut threads = Vec::new();
         let [access, accounting] = [(); 2].map(|()| {
             let socket = UdpSocket::bind((address, 0)).expect("an address of loopback");
@@ -104,14 +104,14 @@ impl Server {
     }
 
     /// Returns the user names of the Access-Requests, without consecutive duplicates.
-    pub fn asked(&self) -> Vec<Vec<u8>> {
+    pub fn requested_users(&self) -> Vec<Vec<u8>> {
         let mut names = self.shared.asked.lock().expect("nothing panics with it").clone();
         names.dedup();
         names
     }
 
     /// Returns the accounting records with this Acct-Status-Type, including retransmissions.
-    pub fn heard(&self, status: u32) -> Vec<Heard> {
+    pub fn records(&self, status: u32) -> Vec<ReceivedRecord> {
         let heard = self.shared.heard.lock().expect("nothing panics with it");
         heard
             .iter()
@@ -121,7 +121,7 @@ impl Server {
     }
 
     /// Returns the Acct-Status-Types in the order received, without consecutive duplicates.
-    pub fn order(&self) -> Vec<u32> {
+    pub fn status_sequence(&self) -> Vec<u32> {
         let heard = self.shared.heard.lock().expect("nothing panics with it");
         let mut order: Vec<u32> = heard.iter().map(|heard| heard.status).collect();
         order.dedup();
@@ -129,7 +129,7 @@ impl Server {
     }
 }
 
-impl Drop for Server {
+impl Drop for MockRadius {
     fn drop(&mut self) {
         self.shared.ends.store(true, SeqCst);
         for thread in self.threads.drain(..) {
@@ -138,7 +138,7 @@ impl Drop for Server {
     }
 }
 
-fn serve(socket: &UdpSocket, shared: &Shared) {
+fn serve(socket: &UdpSocket, shared: &ServerState) {
     let mut buffer = [0; 4096];
     while !shared.ends.load(SeqCst) {
         let Ok((length, from)) = socket.recv_from(&mut buffer) else {
@@ -153,11 +153,11 @@ fn serve(socket: &UdpSocket, shared: &Shared) {
                     .lock()
                     .expect("nothing panics with it")
                     .push(name.to_vec());
-                judge(&packet)
+                access_reply(&packet)
             }
             Code::ACCOUNTING_REQUEST => {
                 let mut heard = shared.heard.lock().expect("nothing panics with it");
-                heard.push(Heard::of(&packet));
+                heard.push(ReceivedRecord::of(&packet));
                 if shared.silent.load(SeqCst) {
                     continue;
                 }
@@ -171,7 +171,7 @@ fn serve(socket: &UdpSocket, shared: &Shared) {
     }
 }
 
-fn judge(request: &Packet) -> Builder {
+fn access_reply(request: &Packet) -> Builder {
     let user = request.first(attribute::USER_NAME).expect("always there").value;
     if user.starts_with(b"suspended") {
         let mut reply = Builder::new(Code::ACCESS_REJECT, request.id());

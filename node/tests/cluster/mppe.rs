@@ -1,4 +1,5 @@
-//! An encrypted session in a cluster. Its subscriber hangs up if it gets clear text, a used key or an undecryptable packet.
+//! An encrypted session in a cluster. Its subscriber hangs up if it gets clear text, a used key or an
+//! undecryptable packet.
 
 use std::fs::{self, File};
 use std::net::Ipv4Addr;
@@ -10,14 +11,14 @@ use holdfast_host::process::Process;
 use holdfast_lab::caller::ConnectedLac;
 use nix::sys::signal::Signal;
 
-use crate::fixture::{Site, text};
+use crate::fixture::{TestCluster, text};
 use crate::test_lac::connect_lac;
 
 /// The first address of the pool. A node without a TUN interface answers pings to it.
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 1);
 
 /// Only the user requires MPPE, so the first login uses PAP and LCP starts again.
-fn require_mppe(site: &Site) {
+fn require_mppe(site: &TestCluster) {
     for node in 1..=3 {
         site.edit(node, |file| {
             let file = file.replace("auth = [\"pap\"]", "auth = [\"pap\", \"ms-chap-v2\"]");
@@ -27,7 +28,7 @@ fn require_mppe(site: &Site) {
     }
 }
 
-fn dial(site: &Site) -> ConnectedLac {
+fn dial(site: &TestCluster) -> ConnectedLac {
     let mut caller = connect_lac(&site.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     caller.place_call(1);
@@ -46,7 +47,7 @@ fn ping(caller: &mut ConnectedLac) -> u64 {
     call.client.mppe().expect("MS-CHAPv2 was used").1
 }
 
-fn ping_through(caller: &mut ConnectedLac, site: &Site, node: u8, answers: u64) {
+fn ping_through(caller: &mut ConnectedLac, site: &TestCluster, node: u8, answers: u64) {
     caller.send_to(&site.address(node));
     let before = ping(caller);
     caller.until("pings are answered", |caller| ping(caller) >= before + answers);
@@ -54,7 +55,7 @@ fn ping_through(caller: &mut ConnectedLac, site: &Site, node: u8, answers: u64) 
 
 #[test]
 fn mppe_pauses_without_a_quorum_and_continues_through_every_node() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let daemons = site.start_three();
     require_mppe(&site);
     let mut caller = dial(&site);
@@ -74,7 +75,7 @@ fn mppe_pauses_without_a_quorum_and_continues_through_every_node() {
     let before = ping(&mut caller);
     for _ in 0..4 * BLOCK {
         ping(&mut caller);
-        caller.turn();
+        caller.step();
     }
     // One commit may have been in flight.
     assert!(
@@ -87,8 +88,8 @@ fn mppe_pauses_without_a_quorum_and_continues_through_every_node() {
 }
 
 #[test]
-fn no_log_trace_export_or_reply_has_a_key() {
-    let site = Site::new();
+fn mppe_keys_never_appear_in_logs_traces_or_command_output() {
+    let site = TestCluster::new();
     let _daemons = site.start_three();
     require_mppe(&site);
     let mut trace = site.command(&["trace", "257", "--for", "2m", "--config", "2.toml"]);

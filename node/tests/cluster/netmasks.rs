@@ -9,9 +9,9 @@ use holdfast_protocol::SessionId;
 use nix::sys::signal::Signal;
 use serde::de::DeserializeOwned;
 
-use crate::fixture::{POOL, Site, stop_all, text};
+use crate::fixture::{POOL, TestCluster, stop_all, text};
 use crate::members::finalize::run_previous_release;
-use crate::mock_radius::{SECRET, Server};
+use crate::mock_radius::{MockRadius, SECRET};
 use crate::test_lac::connect_lac;
 
 const NETWORK: &str = "203.0.113.0/24";
@@ -19,14 +19,14 @@ const ADA: &str = "ada+203.0.113.10/24";
 const BOB: &str = "bob+203.0.113.11/24";
 
 /// A LAC at node 1.
-struct Bed<'a> {
-    site: &'a Site,
+struct Fixture<'a> {
+    site: &'a TestCluster,
     caller: ConnectedLac,
     calls: u16,
 }
 
-fn configure(site: &Site, joining: &[u8]) -> Server {
-    let radius = Server::start(&site.address(0));
+fn configure(site: &TestCluster, joining: &[u8]) -> MockRadius {
+    let radius = MockRadius::start(&site.address(0));
     let (address, port) = (radius.access.ip(), radius.access.port());
     for node in 1..=3 {
         let more = format!(
@@ -38,7 +38,7 @@ fn configure(site: &Site, joining: &[u8]) -> Server {
     radius
 }
 
-fn ask<T: DeserializeOwned>(site: &Site, node: u8, command: &str) -> Option<T> {
+fn query_json<T: DeserializeOwned>(site: &TestCluster, node: u8, command: &str) -> Option<T> {
     serde_json::from_slice(
         &site
             .holdfast(&[command, "--json", "--config", &format!("{node}.toml")])
@@ -47,14 +47,14 @@ fn ask<T: DeserializeOwned>(site: &Site, node: u8, command: &str) -> Option<T> {
     .ok()
 }
 
-fn session(site: &Site, node: u8, user: &str) -> Option<SessionInfo> {
-    ask::<Vec<SessionInfo>>(site, node, "sessions")?
+fn session(site: &TestCluster, node: u8, user: &str) -> Option<SessionInfo> {
+    query_json::<Vec<SessionInfo>>(site, node, "sessions")?
         .into_iter()
         .find(|session| session.user == user)
 }
 
-impl<'a> Bed<'a> {
-    fn new(site: &'a Site) -> Self {
+impl<'a> Fixture<'a> {
+    fn new(site: &'a TestCluster) -> Self {
         let mut caller = connect_lac(&site.address(1), 1);
         caller.until("the tunnel is up", |caller| caller.lac.established);
         Self {
@@ -75,7 +75,7 @@ impl<'a> Bed<'a> {
     }
 
     /// Makes the network shared: a second user in it logs in and hangs up.
-    fn share(&mut self) {
+    fn make_shared(&mut self) {
         let bob = self.dial(BOB, &[]);
         assert!(
             self.run(&["clear-shared-network", NETWORK])
@@ -108,7 +108,7 @@ impl<'a> Bed<'a> {
     fn until_listed(&mut self, networks: &[&str]) {
         self.caller.until(&format!("all nodes list {networks:?}"), |_| {
             (1..=3).all(|node| {
-                ask::<StatusReport>(self.site, node, "status")
+                query_json::<StatusReport>(self.site, node, "status")
                     .is_some_and(|it| it.shared_networks == networks)
             })
         });
@@ -143,16 +143,16 @@ impl<'a> Bed<'a> {
 }
 
 #[test]
-fn a_second_user_ends_the_route_of_a_wide_netmask_and_of_nothing_else() {
-    let site = Site::new();
+fn second_user_withdraws_only_the_route_of_a_wide_netmask() {
+    let site = TestCluster::new();
     let _radius = configure(&site, &[]);
     let _daemons = site.start_three();
-    let mut bed = Bed::new(&site);
+    let mut bed = Fixture::new(&site);
     let ada = bed.dial(ADA, &[NETWORK]);
     bed.until_counted(ada, |session| session.rx_packets);
     assert!(bed.run(&["session", ADA]).contains(NETWORK));
     assert!(bed.run(&["status"]).contains("set [login] netmask_routes"));
-    bed.share();
+    bed.make_shared();
     bed.until_counted(ada, |session| session.drops);
     assert!(bed.run(&["status"]).contains(&format!("not routed: {NETWORK}")));
     bed.clear();
@@ -174,18 +174,18 @@ fn a_second_user_ends_the_route_of_a_wide_netmask_and_of_nothing_else() {
 }
 
 #[test]
-fn a_shared_network_is_kept_by_the_members_until_finalization_and_then_by_the_table() {
-    let site = Site::new();
+fn shared_network_survives_restarts_before_and_after_finalization() {
+    let site = TestCluster::new();
     let _radius = configure(&site, &[2, 3]);
     run_previous_release(&site);
     let [first, second, third] = [1, 2, 3].map(|node| site.start(node));
-    site.until_ordered(1, &["add", "2"]);
-    site.until_ordered(1, &["add", "3"]);
-    let mut bed = Bed::new(&site);
+    site.retry_on_leader(1, &["add", "2"]);
+    site.retry_on_leader(1, &["add", "3"]);
+    let mut bed = Fixture::new(&site);
     let ada = bed.dial(ADA, &[NETWORK]);
-    bed.share();
+    bed.make_shared();
     bed.clear();
-    bed.share();
+    bed.make_shared();
 
     // This replaces the Raft log, from which a node could detect the network again, with a snapshot.
     bed.run(&["forget", BOB, "--yes"]);
@@ -193,11 +193,11 @@ fn a_shared_network_is_kept_by_the_members_until_finalization_and_then_by_the_ta
         (1..=3).all(|node| site.counter(node, "table_snapshots_total") > 0)
     });
     first.stop(Signal::SIGKILL);
-    site.until_whole(2, &[2, 3]);
+    site.until_all_groups_owned(2, &[2, 3]);
     let first = site.start(1);
     bed.until_listed(&[NETWORK]);
 
-    site.until_ordered(1, &["finalize"]);
+    site.retry_on_leader(1, &["finalize"]);
     bed.caller.until("the network is stored", |_| {
         site.logs().contains("stored shared networks")
     });

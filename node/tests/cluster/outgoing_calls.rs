@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, UdpSocket};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use holdfast_host::process::PATIENCE;
+use holdfast_host::process::WAIT_TIMEOUT;
 use holdfast_lab::caller::data_message;
 use holdfast_ppp::{AuthMethod, IpcpConfig, Link, LinkConfig, Output, Verdict};
 use holdfast_protocol::avp::ResultCode;
@@ -15,7 +15,7 @@ use holdfast_protocol::{Connection, Event, ExtendedEvent, Secret, SessionId, Set
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::fixture::{POOL, SECRET, Site, others, stop_all};
+use crate::fixture::{POOL, SECRET, TestCluster, others, stop_all};
 
 const SITE: &str = "[[site]]\nname = \"shop\"\nlac = \"any\"\ncall_number = \"0800\"\nuser = \"us\"\npassword = \"pw\"\nipv6 = false\n";
 
@@ -42,7 +42,7 @@ impl DiallingLac {
             secret: Some(Secret::new(SECRET)),
             bearer: 1,
             max_retransmits: 100,
-            setup_timeout: PATIENCE,
+            setup_timeout: WAIT_TIMEOUT,
             ..Settings::default()
         };
         let mut connection =
@@ -59,15 +59,15 @@ impl DiallingLac {
         }
     }
 
-    fn until(&mut self, what: &str, site: &Site, mut happens: impl FnMut(&Self) -> bool) {
+    fn until(&mut self, what: &str, site: &TestCluster, mut happens: impl FnMut(&Self) -> bool) {
         let begun = Instant::now();
         while !happens(self) {
-            assert!(begun.elapsed() < PATIENCE, "in vain: {what}\n{}", site.logs());
-            (0..20).for_each(|_| self.turn());
+            assert!(begun.elapsed() < WAIT_TIMEOUT, "in vain: {what}\n{}", site.logs());
+            (0..20).for_each(|_| self.poll());
         }
     }
 
-    fn turn(&mut self) {
+    fn poll(&mut self) {
         let (mut buffer, now) = ([0; 2048], self.started.elapsed());
         if let Ok(length) = self.socket.recv(&mut buffer) {
             match (
@@ -159,19 +159,23 @@ fn accept() -> Verdict {
 }
 
 /// The first row of a list.
-fn first(site: &Site, node: u8, what: &str) -> Value {
+fn first_row(site: &TestCluster, node: u8, what: &str) -> Value {
     let output = site.holdfast(&[what, "--json", "--config", &format!("{node}.toml")]);
     serde_json::from_slice::<Value>(&output.stdout).unwrap_or_default()[0].clone()
 }
 
 #[test]
-fn a_site_behind_a_lac_is_called_survives_a_failover_and_leaves_the_tunnel_up() {
-    let site = Site::new();
+fn outgoing_call_survives_a_failover_and_its_end_keeps_the_tunnel() {
+    let site = TestCluster::new();
     for node in 1..=3 {
         site.configure(node, &[1, 2, 3], POOL, SITE);
     }
     let mut cluster = site.start_three().map(Some);
-    let says = |text: &str| first(&site, 1, "sites")["last_end"].to_string().contains(text);
+    let says = |text: &str| {
+        first_row(&site, 1, "sites")["last_end"]
+            .to_string()
+            .contains(text)
+    };
     site.until("the missing tunnel is named", || {
         says("no LAC of [[lac]] any has a tunnel")
     });
@@ -185,21 +189,23 @@ fn a_site_behind_a_lac_is_called_survives_a_failover_and_leaves_the_tunnel_up() 
     }
     lac.failure = None;
     lac.until("the site is up", &site, |_| {
-        first(&site, 1, "sites")["address"] == "10.9.0.2"
+        first_row(&site, 1, "sites")["address"] == "10.9.0.2"
     });
-    let (before, calls) = (first(&site, 1, "sites"), lac.numbers.len());
+    let (before, calls) = (first_row(&site, 1, "sites"), lac.numbers.len());
     assert!(lac.numbers.iter().all(|number| number == b"0800"));
 
-    let owner = first(&site, 1, "tunnels")["owner"].as_u64().expect("an owner") as u8;
+    let owner = first_row(&site, 1, "tunnels")["owner"]
+        .as_u64()
+        .expect("an owner") as u8;
     stop_all(cluster[usize::from(owner) - 1].take(), Signal::SIGKILL);
     let survivors = others(owner);
     lac.target = site.address(survivors[0]);
     lac.until("another node owns the tunnel", &site, |_| {
         survivors
             .iter()
-            .any(|node| first(&site, survivors[0], "tunnels")["owner"] == *node)
+            .any(|node| first_row(&site, survivors[0], "tunnels")["owner"] == *node)
     });
-    let after = first(&site, survivors[0], "sites");
+    let after = first_row(&site, survivors[0], "sites");
     assert_eq!(
         (&after["state"], &after["session_id"]),
         (&before["state"], &before["session_id"])
@@ -213,6 +219,6 @@ fn a_site_behind_a_lac_is_called_survives_a_failover_and_leaves_the_tunnel_up() 
         (lac.numbers.len(), lac.connection.state()),
         (calls, State::Established)
     );
-    assert_eq!(first(&site, survivors[0], "tunnels")["state"], "established");
+    assert_eq!(first_row(&site, survivors[0], "tunnels")["state"], "established");
     stop_all(cluster.into_iter().flatten(), Signal::SIGTERM);
 }

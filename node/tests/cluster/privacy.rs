@@ -6,15 +6,15 @@ use std::path::Path;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::fixture::{POOL, Site, text};
+use crate::fixture::{POOL, TestCluster, text};
 use crate::test_lac::connect_lac;
 
-/// A Latin-1 name that is not valid UTF-8. [`TYPED`] is how an operator enters it.
+/// A Latin-1 name that is not valid UTF-8. [`ESCAPED_NAME`] is how an operator enters it.
 const NAME: &[u8] = b"j\xfcrgen@isp.example";
-const TYPED: &str = r"j\x{fc}rgen@isp.example";
+const ESCAPED_NAME: &str = r"j\x{fc}rgen@isp.example";
 
 /// Places a call at node 1, and hangs up if the user gets online. Returns whether that happened.
-fn call(site: &Site, user: &[u8]) -> bool {
+fn call(site: &TestCluster, user: &[u8]) -> bool {
     let mut caller = connect_lac(&site.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     let id = caller.place_call(1);
@@ -31,7 +31,7 @@ fn call(site: &Site, user: &[u8]) -> bool {
 }
 
 /// The user's past calls; none while the node does not answer.
-fn exported(site: &Site, node: u8, user: &str) -> Vec<Value> {
+fn exported(site: &TestCluster, node: u8, user: &str) -> Vec<Value> {
     let output = site.holdfast(&["export", user, "--config", &format!("{node}.toml")]);
     let export: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
     export["past"].as_array().cloned().unwrap_or_default()
@@ -49,16 +49,18 @@ fn has_name(path: &Path) -> bool {
 }
 
 #[test]
-fn a_forgotten_name_leaves_every_file_of_every_member_even_across_a_restart() {
-    let site = Site::new();
+fn forget_erases_the_name_from_all_members_files_despite_a_restart() {
+    let site = TestCluster::new();
     let [_first, _second, third] = site.start_three();
     assert!(!call(&site, NAME), "the user is unknown");
     for node in 1..=3 {
-        site.until("the call is exported", || exported(&site, node, TYPED).len() == 1);
+        site.until("the call is exported", || {
+            exported(&site, node, ESCAPED_NAME).len() == 1
+        });
         assert!(has_name(&site.path(&format!("{node}/segment-{:020}", 1))));
     }
 
-    let forget = site.holdfast(&["forget", TYPED, "--config", "1.toml"]);
+    let forget = site.holdfast(&["forget", ESCAPED_NAME, "--config", "1.toml"]);
     assert!(
         text(&forget.stdout).contains("1 call deleted from the history"),
         "{forget:?}"
@@ -66,21 +68,21 @@ fn a_forgotten_name_leaves_every_file_of_every_member_even_across_a_restart() {
     site.until("node 3 has the command", || !has_name(&site.path("3/history")));
     third.stop(Signal::SIGKILL);
     let _third = site.start(3);
-    site.until_whole(3, &[1, 2, 3]);
+    site.until_all_groups_owned(3, &[1, 2, 3]);
     for node in 1..=3 {
         site.until("no file has the name", || {
             !has_name(&site.path(&node.to_string()))
         });
-        assert!(exported(&site, node, TYPED).is_empty());
+        assert!(exported(&site, node, ESCAPED_NAME).is_empty());
     }
 }
 
 #[test]
 fn forget_with_json_fails_while_a_member_is_down() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let [_first, _second, third] = site.start_three();
     let forget = || {
-        let output = site.holdfast(&["forget", TYPED, "--yes", "--json", "--config", "1.toml"]);
+        let output = site.holdfast(&["forget", ESCAPED_NAME, "--yes", "--json", "--config", "1.toml"]);
         let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
         (output.status.code(), report["missing"].to_string())
     };
@@ -90,11 +92,11 @@ fn forget_with_json_fails_while_a_member_is_down() {
 }
 
 #[test]
-fn the_first_call_of_a_new_node_is_recorded_as_online_until_the_history_is_turned_off() {
-    let site = Site::new();
+fn first_call_is_recorded_and_disabling_the_history_deletes_it() {
+    let site = TestCluster::new();
     site.configure(1, &[1], POOL, "");
     let _node = site.start(1);
-    site.until_whole(1, &[1]);
+    site.until_all_groups_owned(1, &[1]);
     assert!(call(&site, b"257"));
     site.until("the call is exported", || exported(&site, 1, "257").len() == 1);
     let past = exported(&site, 1, "257");

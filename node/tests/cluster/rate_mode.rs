@@ -5,7 +5,7 @@ use std::time::Duration;
 use holdfast::call::echo_request;
 use holdfast_lab::caller::ConnectedLac;
 
-use crate::fixture::Site;
+use crate::fixture::TestCluster;
 use crate::line_rate::session;
 use crate::test_lac::connect_lac;
 
@@ -16,7 +16,7 @@ const PINGS: u64 = 8;
 const REFILL: Duration = Duration::from_millis(300);
 
 /// Sends bursts of pings until one has drops or, if `are_dropped` is false, has none.
-fn ping_until(caller: &mut ConnectedLac, site: &Site, are_dropped: bool) {
+fn ping_until(caller: &mut ConnectedLac, site: &TestCluster, are_dropped: bool) {
     let mut before: Option<(u64, u64)> = None;
     caller.until("the burst is that of the rate mode", |caller| {
         let now = session(site, 1);
@@ -45,7 +45,7 @@ fn ping_until(caller: &mut ConnectedLac, site: &Site, are_dropped: bool) {
 
 #[test]
 fn a_reload_changes_the_mode_of_an_existing_session() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let _daemons = site.start_three();
     let edit = |change: &dyn Fn(&str) -> String| (1..=3).for_each(|node| site.edit(node, change));
     edit(&|file| file.replace("name = \"257\"\n", "name = \"257\"\npolicy = 'fibre'\n") + POLICY);

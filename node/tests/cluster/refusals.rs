@@ -6,18 +6,18 @@ use holdfast_lab::caller::ConnectedLac;
 use holdfast_ppp_client::Client;
 use holdfast_protocol::{Secret, Settings};
 
-use crate::fixture::{POOL, Site, text};
-use crate::mock_radius::{SECRET, Server};
+use crate::fixture::{POOL, TestCluster, text};
+use crate::mock_radius::{MockRadius, SECRET};
 use crate::test_lac::connect_lac;
 
-fn until_explained(site: &Site, caller: &mut ConnectedLac, who: &str, reason: &str) {
+fn until_explained(site: &TestCluster, caller: &mut ConnectedLac, who: &str, reason: &str) {
     caller.until(reason, |_| {
         text(&site.holdfast(&["why", who, "--config", "3.toml"]).stdout).contains(reason)
             && (1..=3).any(|node| site.log(node).contains(reason))
     });
 }
 
-fn connected(site: &Site) -> ConnectedLac {
+fn connected(site: &TestCluster) -> ConnectedLac {
     let mut caller = connect_lac(&site.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     caller
@@ -25,8 +25,8 @@ fn connected(site: &Site) -> ConnectedLac {
 
 #[test]
 fn refused_logins_calls_tunnels_and_pseudowires_have_their_reasons() {
-    let site = Site::new();
-    let radius = Server::start(&site.address(0));
+    let site = TestCluster::new();
+    let radius = MockRadius::start(&site.address(0));
     let more = format!(
         "[l2tp]\nmax_sessions_per_tunnel = 1\n[[radius]]\naddress = '{}'\nauth_port = {}\nacct_port = 0\nsecret = '{SECRET}'\n\
          [[lac]]\nname = 'far'\nhost_name = 'far'\nsecret = 'right'\nversions = [2, 3]\n\

@@ -2,15 +2,15 @@
 
 use holdfast_lab::caller::ConnectedLac;
 
-use crate::fixture::Site;
+use crate::fixture::TestCluster;
 use crate::test_lac::connect_lac;
 
 /// A LAC with one tunnel and one call.
-pub struct Line(ConnectedLac);
+pub struct SingleCallLac(ConnectedLac);
 
-impl Line {
+impl SingleCallLac {
     /// Dials a node with tunnel id `tunnel`, 1 or 2.
-    pub fn dial(site: &Site, node: u8, tunnel: u16) -> Self {
+    pub fn dial(site: &TestCluster, node: u8, tunnel: u16) -> Self {
         let mut caller = connect_lac(&site.address(node), tunnel);
         caller.until("the tunnel is up", |caller| caller.lac.established);
         caller.place_call(1);
@@ -18,7 +18,7 @@ impl Line {
     }
 
     /// Sends all further packets to `node`, as after a routing change.
-    pub fn lead_to(&mut self, site: &Site, node: u8) {
+    pub fn route_to(&mut self, site: &TestCluster, node: u8) {
         self.0.send_to(&site.address(node));
     }
 

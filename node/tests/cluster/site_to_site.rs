@@ -7,19 +7,19 @@ use holdfast_host::process::Process;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::fixture::{POOL, Site, stop_all, text};
+use crate::fixture::{POOL, TestCluster, stop_all, text};
 
-const BETWEEN: &str = "between two sites";
+const SITE_SECRET: &str = "between two sites";
 
 /// Starts the remote site. `more` can add its own `[[site]]` for the cluster.
-fn start_far(site: &Site, more: &str) -> Process {
+fn start_remote_site(site: &TestCluster, more: &str) -> Process {
     let (folder, address) = (site.folder.path().display(), site.address(4));
     let file = site.path("4.toml");
     let config = format!(
         "[node]\nname = \"far\"\ndata_dir = \"{folder}/4\"\nlisten = [\"{address}:1701\"]\nshards = 1\n\
          [tun]\nenabled = \"never\"\n[api]\nsocket = \"{folder}/4.sock\"\n\
          [[pool]]\nname = \"p\"\nprefixes = [\"100.66.0.0/24\"]\ndelegated_prefixes = [\"2001:db8:200::/40\"]\n\
-         [[lac]]\nname = \"sites\"\nhost_name = \"*\"\nsecret = \"{BETWEEN}\"\n\
+         [[lac]]\nname = \"sites\"\nhost_name = \"*\"\nsecret = \"{SITE_SECRET}\"\n\
          [[user]]\nname = \"munich\"\npassword = \"pw\"\nroutes = [\"10.1.0.0/16\"]\n{more}"
     );
     fs::write(&file, config).expect("written");
@@ -30,22 +30,22 @@ fn start_far(site: &Site, more: &str) -> Process {
 }
 
 /// Returns the cluster's `[[site]]` section. Nothing listens at its first endpoint.
-fn line(site: &Site, password: &str, more: &str) -> String {
+fn site_section(site: &TestCluster, password: &str, more: &str) -> String {
     format!(
-        "[[site]]\nname = \"berlin\"\nendpoints = [\"{}\", \"{}\"]\nsecret = \"{BETWEEN}\"\nuser = \"munich\"\n\
+        "[[site]]\nname = \"berlin\"\nendpoints = [\"{}\", \"{}\"]\nsecret = \"{SITE_SECRET}\"\nuser = \"munich\"\n\
          password = \"{password}\"\nroutes = [\"10.2.0.0/16\"]\nprefix = true\nkeepalive = \"3s\"\n{more}",
         site.address(0),
         site.address(4)
     )
 }
 
-fn list(site: &Site, node: u8, what: &str) -> Value {
+fn list(site: &TestCluster, node: u8, what: &str) -> Value {
     let output = site.holdfast(&[what, "--json", "--config", &format!("{node}.toml")]);
     serde_json::from_slice(&output.stdout).unwrap_or_default()
 }
 
 /// Returns the first row of `holdfast sites` on a node.
-fn shown(site: &Site, node: u8) -> Value {
+fn site_status(site: &TestCluster, node: u8) -> Value {
     list(site, node, "sites")[0].clone()
 }
 
@@ -54,18 +54,18 @@ fn ids(row: &Value) -> (Value, Value) {
 }
 
 #[test]
-fn s_212_s_213_a_line_comes_up_and_outlives_its_owner_and_the_far_end() {
-    let site = Site::new();
+fn s_212_s_213_site_survives_a_failover_and_redials_a_reset_peer() {
+    let site = TestCluster::new();
     for node in 1..=3 {
-        site.configure(node, &[1, 2, 3], POOL, &line(&site, "pw", ""));
+        site.configure(node, &[1, 2, 3], POOL, &site_section(&site, "pw", ""));
     }
-    let far = start_far(&site, "");
+    let far = start_remote_site(&site, "");
     let cluster = site.start_three();
     site.until("the line is up at every node, with a prefix", || {
         let is_up = |row: Value| row["state"] == "up" && row["prefix"] != "" && row["address"] != "";
-        (1..=3).all(|node| is_up(shown(&site, node)))
+        (1..=3).all(|node| is_up(site_status(&site, node)))
     });
-    let before = shown(&site, 2);
+    let before = site_status(&site, 2);
     assert!(
         before["address"]
             .as_str()
@@ -99,7 +99,7 @@ fn s_212_s_213_a_line_comes_up_and_outlives_its_owner_and_the_far_end() {
     cluster[owner - 1] = Some(site.start(owner as u8));
     // Wait longer than the timeout of three unanswered echoes.
     std::thread::sleep(std::time::Duration::from_secs(13));
-    let after = shown(&site, witness);
+    let after = site_status(&site, witness);
     assert_eq!(
         (&after["state"], ids(&after)),
         (&before["state"], ids(&before)),
@@ -117,26 +117,26 @@ fn s_212_s_213_a_line_comes_up_and_outlives_its_owner_and_the_far_end() {
     // The remote site loses its state, and is dialled again.
     stop_all([far], Signal::SIGKILL);
     fs::remove_dir_all(site.path("4")).expect("its data are there");
-    let _far = start_far(&site, "");
+    let _far = start_remote_site(&site, "");
     site.until("there is a new line", || {
-        let row = shown(&site, witness);
+        let row = site_status(&site, witness);
         row["state"] == "up" && ids(&row) != ids(&before)
     });
     stop_all(cluster.into_iter().flatten(), Signal::SIGTERM);
 }
 
 #[test]
-fn s_211_s_215_one_line_is_enough_and_a_wrong_password_is_said() {
-    let site = Site::new();
+fn s_211_s_215_wrong_password_is_reported_and_mutual_dials_leave_one_session() {
+    let site = TestCluster::new();
     let more = "peer_user = \"berlin\"\n[[lac]]\nname = \"berlin\"\nhost_name = \"far\"\nsecret = \"between two sites\"\n\
                 [[user]]\nname = \"berlin\"\npassword = \"pw\"\n";
     for node in 1..=3 {
-        site.configure(node, &[1, 2, 3], POOL, &line(&site, "guessed", more));
+        site.configure(node, &[1, 2, 3], POOL, &site_section(&site, "guessed", more));
     }
     let cluster = site.start_three();
-    let _far = start_far(&site, "");
+    let _far = start_remote_site(&site, "");
     site.until("it is said why the line does not come up", || {
-        let row = shown(&site, 1);
+        let row = site_status(&site, 1);
         row["last_end"]
             .as_str()
             .is_some_and(|text| text.contains("the remote site rejected the login"))
@@ -146,11 +146,16 @@ fn s_211_s_215_one_line_is_enough_and_a_wrong_password_is_said() {
     }
     // The far end dials as well, at about the same time.
     let back = format!(
-        "[[site]]\nname = \"munich\"\nendpoints = [\"{}\"]\nsecret = \"{BETWEEN}\"\nuser = \"berlin\"\npassword = \"pw\"\npeer_user = \"munich\"\n",
+        "[[site]]\nname = \"munich\"\nendpoints = [\"{}\"]\nsecret = \"{SITE_SECRET}\"\nuser = \"berlin\"\npassword = \"pw\"\npeer_user = \"munich\"\n",
         site.address(1)
     );
     site.edit(4, |text| text.to_owned() + &back);
-    let both = || (shown(&site, 1)["state"].clone(), shown(&site, 4)["state"].clone());
+    let both = || {
+        (
+            site_status(&site, 1)["state"].clone(),
+            site_status(&site, 4)["state"].clone(),
+        )
+    };
     let is_one = |both: &(Value, Value)| {
         (both.0 == "up" && both.1 == "called") || (both.0 == "called" && both.1 == "up")
     };
@@ -165,28 +170,28 @@ fn s_211_s_215_one_line_is_enough_and_a_wrong_password_is_said() {
 
 #[test]
 fn a_site_is_reached_by_an_outgoing_call_and_a_refusal_is_explained() {
-    let site = Site::new();
+    let site = TestCluster::new();
     for node in 1..=3 {
         site.configure(
             node,
             &[1, 2, 3],
             POOL,
-            &line(&site, "pw", "call_number = \"0900\"\n"),
+            &site_section(&site, "pw", "call_number = \"0900\"\n"),
         );
     }
-    let _far = start_far(&site, "");
+    let _far = start_remote_site(&site, "");
     site.edit(4, |text| {
         text.replace("[[user]]", "called_numbers = [\"08*\"]\n[[user]]")
     });
     let cluster = site.start_three();
     site.until("the refusal is shown", || {
-        let last_end = shown(&site, 1)["last_end"].to_string();
+        let last_end = site_status(&site, 1)["last_end"].to_string();
         last_end.contains("invalid number, result 6: this LAC may not call this number")
     });
     for node in 1..=3 {
         site.edit(node, |text| text.replace("0900", "0800"));
     }
-    site.until("the site is up", || shown(&site, 1)["state"] == "up");
+    site.until("the site is up", || site_status(&site, 1)["state"] == "up");
     assert!(site.counter(4, "outgoing_calls_received_total") >= 2);
     stop_all(cluster, Signal::SIGTERM);
 }

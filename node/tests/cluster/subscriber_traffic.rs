@@ -14,7 +14,7 @@ use holdfast_lab::caller::ScriptedLac;
 use holdfast_protocol::{Secret, SessionId, Settings};
 use nix::sys::signal::Signal;
 
-use crate::fixture::{Site, member};
+use crate::fixture::{TestCluster, member};
 
 /// The first address of the pool.
 const GATEWAY: [u8; 4] = [100, 64, 0, 1];
@@ -27,7 +27,7 @@ const IPV4: [u8; 4] = [0xff, 3, 0, 0x21];
 const LCP: [u8; 4] = [0xff, 3, 0xc0, 0x21];
 
 /// A LAC with one call, whose subscriber sends pings.
-pub struct Line {
+pub struct PingingLac {
     socket: UdpSocket,
     lac: ScriptedLac,
     began: Instant,
@@ -51,15 +51,15 @@ pub struct Line {
     echoes: BTreeSet<u8>,
 }
 
-impl Line {
+impl PingingLac {
     /// Places a call at a node, and waits until the subscriber is online.
-    pub fn dial(site: &Site, node: u8, sequencing: bool) -> Self {
+    pub fn dial(site: &TestCluster, node: u8, sequencing: bool) -> Self {
         let mut line = Self::new(site, node, sequencing);
         line.until_online(site);
         line
     }
 
-    fn new(site: &Site, node: u8, sequencing: bool) -> Self {
+    fn new(site: &TestCluster, node: u8, sequencing: bool) -> Self {
         let socket = UdpSocket::bind((site.address(0), 0)).expect("an address of loopback");
         socket
             .set_read_timeout(Some(Duration::from_millis(5)))
@@ -75,7 +75,7 @@ impl Line {
             socket,
             lac,
             began: Instant::now(),
-            node: l2tp(site, node),
+            node: l2tp_address(site, node),
             ppp_node: None,
             says_once: false,
             deaf: false,
@@ -87,9 +87,9 @@ impl Line {
         }
     }
 
-    fn until_online(&mut self, site: &Site) {
+    fn until_online(&mut self, site: &TestCluster) {
         site.until("the subscriber is online", || {
-            self.turn();
+            self.poll();
             self.is_online()
         });
     }
@@ -109,7 +109,7 @@ impl Line {
         timers.any(|at| at <= self.began.elapsed())
     }
 
-    pub fn turn(&mut self) {
+    pub fn poll(&mut self) {
         let mut buffer = [0; 2048];
         // An error is a timeout, or an ICMP error from a killed node.
         if let Ok((length, _)) = self.socket.recv_from(&mut buffer) {
@@ -117,7 +117,7 @@ impl Line {
         }
         let now = self.began.elapsed();
         self.lac.line.connection.handle_timeout(now);
-        self.lac.settle(now);
+        self.lac.process_events(now);
         while let Some(datagram) = self.lac.line.connection.poll_transmit(now) {
             self.send(self.node, &datagram);
         }
@@ -201,7 +201,7 @@ impl Line {
     }
 
     /// Whether the LNS has cleared the call.
-    pub fn is_over(&self) -> bool {
+    pub fn is_cleared(&self) -> bool {
         self.lac.first().over
     }
 
@@ -212,9 +212,9 @@ impl Line {
     }
 
     /// Waits until the LNS has acknowledged all control messages of the LAC.
-    pub fn until_quiet(&mut self, site: &Site) {
+    pub fn until_acknowledged(&mut self, site: &TestCluster) {
         site.until("the LNS has heard all", || {
-            self.turn();
+            self.poll();
             let progress = self.lac.line.connection.progress();
             progress.queued == progress.acknowledged
         });
@@ -222,27 +222,27 @@ impl Line {
 
     /// Pings through all these nodes, and waits until every ping is answered. Returns the total number of
     /// pings so far.
-    pub fn ping_evenly(&mut self, site: &Site, nodes: &[u8]) -> u32 {
+    pub fn ping_evenly(&mut self, site: &TestCluster, nodes: &[u8]) -> u32 {
         self.ping_all(site, nodes);
         site.until("all pings are answered", || {
-            self.turn();
+            self.poll();
             self.answered.len() == usize::from(self.next_ping)
         });
         u32::from(self.next_ping)
     }
 
     /// Pings through these nodes in turn until each has delivered [`PINGS`] more replies.
-    fn ping_all(&mut self, site: &Site, nodes: &[u8]) {
+    fn ping_all(&mut self, site: &TestCluster, nodes: &[u8]) {
         let mut sent: BTreeMap<u8, BTreeSet<u16>> =
             nodes.iter().map(|node| (*node, BTreeSet::new())).collect();
         site.until("pings by all nodes are answered", || {
             for (node, pings) in &mut sent {
                 for _ in 0..5 {
-                    pings.insert(self.ping(l2tp(site, *node)));
+                    pings.insert(self.ping(l2tp_address(site, *node)));
                 }
             }
             for _ in 0..5 * nodes.len() {
-                self.turn();
+                self.poll();
             }
             let answered = |pings: &BTreeSet<u16>| pings.intersection(&self.answered).count();
             sent.values().all(|pings| answered(pings) >= PINGS)
@@ -250,26 +250,26 @@ impl Line {
     }
 
     /// Asserts that at least `at_least` data messages have arrived, each with a different Ns.
-    pub fn check_numbers(&self, at_least: usize) {
+    pub fn assert_unique_ns(&self, at_least: usize) {
         let twice: Vec<_> = self.numbers.iter().filter(|(_, count)| **count > 1).collect();
         assert!(twice.is_empty(), "Ns that were given twice: {twice:?}");
         assert!(self.numbers.len() >= at_least, "{}", self.numbers.len());
     }
 }
 
-pub fn l2tp(site: &Site, node: u8) -> SocketAddr {
+pub fn l2tp_address(site: &TestCluster, node: u8) -> SocketAddr {
     format!("{}:1701", site.address(node))
         .parse()
         .expect("an address")
 }
 
 #[test]
-fn no_data_message_of_a_sequenced_session_has_the_number_of_another_whoever_sends_it() {
-    let site = Site::new();
+fn data_sequence_numbers_stay_unique_across_nodes_and_failovers() {
+    let site = TestCluster::new();
     let mut daemons: Vec<Process> = site.start_three().into();
-    let mut line = Line::dial(&site, 1, true);
+    let mut line = PingingLac::dial(&site, 1, true);
     line.ping_all(&site, &[1, 2, 3]);
-    line.check_numbers(3 * PINGS);
+    line.assert_unique_ns(3 * PINGS);
     assert!(
         line.numbers.keys().all(|ns| *ns < 4096),
         "the first owner's block"
@@ -277,10 +277,12 @@ fn no_data_message_of_a_sequenced_session_has_the_number_of_another_whoever_send
     for (dead, living) in [(1, [2, 3]), (2, [1, 3]), (3, [1, 2])] {
         let before = line.numbers.len();
         daemons.remove(dead - 1).stop(Signal::SIGKILL);
-        living.iter().for_each(|node| site.until_whole(*node, &living));
-        line.node = l2tp(&site, living[0]);
+        living
+            .iter()
+            .for_each(|node| site.until_all_groups_owned(*node, &living));
+        line.node = l2tp_address(&site, living[0]);
         line.ping_all(&site, &living);
-        line.check_numbers(before + 2 * PINGS);
+        line.assert_unique_ns(before + 2 * PINGS);
         daemons.insert(dead - 1, site.start(dead as u8));
         living.iter().for_each(|node| {
             site.until("it is back", || {
@@ -288,28 +290,28 @@ fn no_data_message_of_a_sequenced_session_has_the_number_of_another_whoever_send
             })
         });
         line.ping_all(&site, &[1, 2, 3]);
-        line.check_numbers(before + 5 * PINGS);
+        line.assert_unique_ns(before + 5 * PINGS);
     }
     assert!(line.numbers.keys().any(|ns| *ns >= 4096), "a later owner's block");
 }
 
 /// Two of the three nodes are suspended, so there is no failover, and the third node must answer on its own.
 #[test]
-fn an_echo_is_answered_by_a_node_that_is_not_the_owner_and_is_left_alone() {
-    let site = Site::new();
+fn isolated_non_owner_answers_lcp_echoes() {
+    let site = TestCluster::new();
     let daemons: Vec<Process> = site.start_three().into();
-    let mut line = Line::dial(&site, 1, false);
+    let mut line = PingingLac::dial(&site, 1, false);
     line.ping_all(&site, &[2]);
     for stopped in [1, 3] {
         daemons[stopped - 1].signal(Signal::SIGSTOP).unwrap();
     }
-    let (mut id, node) = (0_u8, l2tp(&site, 2));
+    let (mut id, node) = (0_u8, l2tp_address(&site, 2));
     // Wait for more replies than could have been in flight when the owner stopped.
     site.until("echoes are answered", || {
         id = id.wrapping_add(1);
         let echo = [&LCP[..], &[9, id, 0, 8], &SUBSCRIBER.to_be_bytes()].concat();
         line.send_frame(node, &echo);
-        line.turn();
+        line.poll();
         line.echoes.len() > 10
     });
 }
@@ -317,16 +319,16 @@ fn an_echo_is_answered_by_a_node_that_is_not_the_owner_and_is_left_alone() {
 /// The first frames directly follow the ICCN, whose acceptance takes a commit, and may reach a node that does
 /// not have the call yet.
 #[test]
-fn s_91_a_subscriber_who_says_everything_once_comes_online_wherever_it_arrives() {
-    let site = Site::new();
+fn s_91_ppp_completes_without_retransmissions_through_any_node() {
+    let site = TestCluster::new();
     let _daemons = site.start_three();
     let stalls = || (1..=3).map(|node| site.stalls(node)).sum::<u64>();
     for node in [1, 2, 3] {
         let before = stalls();
-        let mut line = Line::new(&site, 1, false);
-        (line.says_once, line.ppp_node) = (true, Some(l2tp(&site, node)));
+        let mut line = PingingLac::new(&site, 1, false);
+        (line.says_once, line.ppp_node) = (true, Some(l2tp_address(&site, node)));
         site.until("the subscriber is online", || {
-            line.turn();
+            line.poll();
             // Only a stall of the machine excuses a lost frame.
             if line.says_once && line.is_overdue() {
                 line.says_once = stalls() == before;
@@ -334,6 +336,6 @@ fn s_91_a_subscriber_who_says_everything_once_comes_online_wherever_it_arrives()
             line.is_online()
         });
         line.hang_up();
-        line.until_quiet(&site);
+        line.until_acknowledged(&site);
     }
 }

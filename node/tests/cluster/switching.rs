@@ -10,9 +10,9 @@ use holdfast_protocol::avp::ResultCode;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::fixture::{POOL, SECRET, Site, stop_all, text};
-use crate::mock_radius::{Heard, SECRET as RADIUS_SECRET, START, STOP, Server};
-use crate::subscriber_traffic::Line;
+use crate::fixture::{POOL, SECRET, TestCluster, stop_all, text};
+use crate::mock_radius::{MockRadius, ReceivedRecord, SECRET as RADIUS_SECRET, START, STOP};
+use crate::subscriber_traffic::PingingLac;
 use crate::test_lac::connect_lac;
 
 pub mod mocks;
@@ -20,17 +20,17 @@ pub mod next_lns;
 
 /// The address pool of the next LNS.
 const NEXT_POOL: &str = "100.66.0.0/24";
-const BETWEEN: &str = "between two LNSs";
+const NEXT_LNS_SECRET: &str = "between two LNSs";
 
 /// Starts the next LNS, which is not a member of the cluster.
-fn start_next(site: &Site, pool: &str) -> Process {
+fn start_next_lns(site: &TestCluster, pool: &str) -> Process {
     let (folder, address) = (site.folder.path().display(), site.address(4));
     let file = site.path("4.toml");
     let config = format!(
         "[node]\nname = \"next\"\ndata_dir = \"{folder}/4\"\nlisten = [\"{address}:1701\"]\nshards = 1\n\
          [tun]\nenabled = \"never\"\n[api]\nsocket = \"{folder}/4.sock\"\n\
          [[pool]]\nname = \"p\"\nprefixes = [\"{pool}\"]\n\
-         [[lac]]\nname = \"resellers\"\nhost_name = \"wholesale\"\nsecret = \"{BETWEEN}\"\n\
+         [[lac]]\nname = \"resellers\"\nhost_name = \"wholesale\"\nsecret = \"{NEXT_LNS_SECRET}\"\n\
          [ppp]\nauth = [\"pap\"]\n{}[[user]]\nname = \"ada@shop.example\"\npassword = \"pw\"\n\
          [[user]]\nname = \"{address}@next.example\"\npassword = \"pw\"\n",
         site.users()
@@ -43,26 +43,31 @@ fn start_next(site: &Site, pool: &str) -> Process {
 }
 
 /// Returns a `[[forward]]` section. Nothing listens at its first endpoint.
-fn forward(site: &Site, whose: &str) -> String {
+fn forward_section(site: &TestCluster, whose: &str) -> String {
     format!(
-        "[[forward]]\nname = \"shops\"\n{whose}\nendpoints = [\"{}\", \"{}\"]\nsecret = \"{BETWEEN}\"\nhost_name = \"wholesale\"\n",
+        "[[forward]]\nname = \"shops\"\n{whose}\nendpoints = [\"{}\", \"{}\"]\nsecret = \"{NEXT_LNS_SECRET}\"\nhost_name = \"wholesale\"\n",
         site.address(0),
         site.address(4)
     )
 }
 
-pub fn sessions(site: &Site, node: u8) -> Value {
+pub fn sessions(site: &TestCluster, node: u8) -> Value {
     let output = site.holdfast(&["sessions", "--json", "--config", &format!("{node}.toml")]);
     serde_json::from_slice(&output.stdout).unwrap_or_default()
 }
 
 #[test]
 fn s_202_s_203_sessions_of_a_lac_are_served_by_another_lns() {
-    let site = Site::new();
+    let site = TestCluster::new();
     for node in 1..=3 {
-        site.configure(node, &[1, 2, 3], POOL, &forward(&site, "lacs = [\"any\"]"));
+        site.configure(
+            node,
+            &[1, 2, 3],
+            POOL,
+            &forward_section(&site, "lacs = [\"any\"]"),
+        );
     }
-    let _next = start_next(&site, NEXT_POOL);
+    let _next = start_next_lns(&site, NEXT_POOL);
     let cluster = site.start_three();
     let mut caller = connect_lac(&site.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
@@ -110,7 +115,7 @@ fn s_202_s_203_sessions_of_a_lac_are_served_by_another_lns() {
         caller.hang_up(call);
     }
     site.until("nobody is left at the other LNS", || {
-        caller.turn();
+        caller.step();
         sessions(&site, 4).as_array().is_some_and(Vec::is_empty)
     });
     stop_all(cluster, Signal::SIGTERM);
@@ -119,9 +124,9 @@ fn s_202_s_203_sessions_of_a_lac_are_served_by_another_lns() {
 /// When the user name selects the next LNS, this LNS asks for the credentials, and the next LNS continues
 /// from there.
 #[test]
-fn s_207_a_realm_and_a_radius_server_send_subscribers_on() {
-    let site = Site::new();
-    let server = Server::start(&site.address(0));
+fn s_207_sessions_are_switched_by_realm_and_by_radius() {
+    let site = TestCluster::new();
+    let server = MockRadius::start(&site.address(0));
     let (address, port) = (server.access.ip(), server.access.port());
     let radius = format!(
         "[aaa]\nforward = true\nlocal = \"first\"\n\
@@ -129,10 +134,10 @@ fn s_207_a_realm_and_a_radius_server_send_subscribers_on() {
         server.accounting.port()
     );
     for node in 1..=3 {
-        let realm = forward(&site, "realms = [\"shop.example\"]");
+        let realm = forward_section(&site, "realms = [\"shop.example\"]");
         site.configure(node, &[1, 2, 3], POOL, &(radius.clone() + &realm));
     }
-    let _next = start_next(&site, NEXT_POOL);
+    let _next = start_next_lns(&site, NEXT_POOL);
     let cluster = site.start_three();
     let call = |user: &str| {
         let target = site.address(1);
@@ -159,11 +164,12 @@ fn s_207_a_realm_and_a_radius_server_send_subscribers_on() {
     }
     // The switching cluster sends accounting records for both sessions.
     site.until("Start and Stop of each, with what he has moved", || {
-        let stops = server.heard(STOP);
-        let has_moved =
-            |stop: &Heard| stop.octets(attribute::ACCT_INPUT_OCTETS, attribute::ACCT_INPUT_GIGAWORDS) > 0;
-        let is_remote = |stop: &Heard| stop.number(attribute::ACCT_AUTHENTIC) == Some(3);
-        server.heard(START).len() >= 2
+        let stops = server.records(STOP);
+        let has_moved = |stop: &ReceivedRecord| {
+            stop.octets(attribute::ACCT_INPUT_OCTETS, attribute::ACCT_INPUT_GIGAWORDS) > 0
+        };
+        let is_remote = |stop: &ReceivedRecord| stop.number(attribute::ACCT_AUTHENTIC) == Some(3);
+        server.records(START).len() >= 2
             && stops.len() >= 2
             && stops.iter().all(|stop| has_moved(stop) && is_remote(stop))
     });
@@ -187,16 +193,16 @@ fn s_207_a_realm_and_a_radius_server_send_subscribers_on() {
 
 /// The next LNS sends to node 2 whichever node has dialled it, as can happen behind an ECMP router.
 #[test]
-fn s_216_a_lac_that_demands_numbers_has_them_in_a_session_that_is_passed_on() {
-    let site = Site::new();
+fn s_216_switched_session_is_sequenced_if_the_lac_requires_it() {
+    let site = TestCluster::new();
     let source = format!("lacs = [\"any\"]\nsource = \"{}\"", site.address(2));
     for node in 1..=3 {
-        site.configure(node, &[1, 2, 3], POOL, &forward(&site, &source));
+        site.configure(node, &[1, 2, 3], POOL, &forward_section(&site, &source));
     }
-    let _next = start_next(&site, POOL);
+    let _next = start_next_lns(&site, POOL);
     let cluster = site.start_three();
-    let mut line = Line::dial(&site, 1, true);
+    let mut line = PingingLac::dial(&site, 1, true);
     let pings = line.ping_evenly(&site, &[1, 2, 3]);
-    line.check_numbers(pings as usize);
+    line.assert_unique_ns(pings as usize);
     stop_all(cluster, Signal::SIGTERM);
 }

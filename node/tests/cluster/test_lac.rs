@@ -3,7 +3,7 @@
 use std::net::UdpSocket;
 use std::time::Duration;
 
-use holdfast_host::process::PATIENCE;
+use holdfast_host::process::WAIT_TIMEOUT;
 use holdfast_lab::caller::ConnectedLac;
 use holdfast_protocol::{Secret, Settings};
 
@@ -20,7 +20,7 @@ pub fn connect_lac(target: &str, tunnel: u16) -> ConnectedLac {
         challenge: Some([7; 16]),
         hello_interval: Duration::from_secs(1),
         max_retransmits: 100,
-        setup_timeout: PATIENCE,
+        setup_timeout: WAIT_TIMEOUT,
         ..Settings::default()
     };
     ConnectedLac::open(socket, target, tunnel, settings).expect("a loopback socket")

@@ -5,11 +5,11 @@ use holdfast_cluster::log::DiskLog;
 use holdfast_cluster::{NodeId, Replica, ReplicaConfig};
 use nix::sys::signal::Signal;
 
-use crate::fixture::{POOL, Site, stop_all, text};
+use crate::fixture::{POOL, TestCluster, stop_all, text};
 use crate::test_lac::connect_lac;
 
 /// Adds the extension to the session of user 257 while the node is stopped.
-fn extend(site: &Site) {
+fn extend(site: &TestCluster) {
     let log = DiskLog::open(&site.path("1")).expect("the node has stopped");
     let (mut replica, _) =
         Replica::open(ReplicaConfig::single(NodeId::new(1), 1), log).expect("the log replays");
@@ -32,11 +32,11 @@ fn extend(site: &Site) {
 }
 
 #[test]
-fn a_session_that_is_not_served_is_reported_and_can_be_disconnected() {
-    let site = Site::new();
+fn undecodable_session_is_reported_and_can_be_disconnected() {
+    let site = TestCluster::new();
     site.configure(1, &[1], POOL, "");
     let daemon = site.start(1);
-    site.until_whole(1, &[1]);
+    site.until_all_groups_owned(1, &[1]);
     let mut caller = connect_lac(&site.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     let calls = [1, 2].map(|number| caller.place_call(number));

@@ -6,14 +6,14 @@ use std::os::unix::ffi::OsStrExt;
 use holdfast_ppp_client::Client;
 use serde_json::Value;
 
-use crate::fixture::{Site, text};
-use crate::mock_radius::{SECRET, Server};
+use crate::fixture::{TestCluster, text};
+use crate::mock_radius::{MockRadius, SECRET};
 use crate::test_lac::connect_lac;
 
 #[test]
-fn json_has_names_as_sent_and_each_finds_its_session_again() {
-    let site = Site::new();
-    let radius = Server::start(&site.address(0));
+fn unusual_user_names_round_trip_through_output_and_arguments() {
+    let site = TestCluster::new();
+    let radius = MockRadius::start(&site.address(0));
     let _daemons = site.start_three();
     let (address, port) = (radius.access.ip(), radius.access.port());
     site.edit(1, |text| {
@@ -43,7 +43,7 @@ fn json_has_names_as_sent_and_each_finds_its_session_again() {
         ] {
             assert_eq!(command["sessions"][0]["user"], user);
         }
-        caller.turn();
+        caller.step();
     }
 
     let (table, csv) = (ask(&["sessions"]), ask(&["sessions", "--csv"]));

@@ -12,14 +12,14 @@ use std::sync::mpsc;
 use std::time::Duration;
 use std::{fs, thread};
 
-use holdfast_host::process::PATIENCE;
+use holdfast_host::process::WAIT_TIMEOUT;
 use holdfast_lab::caller::ConnectedLac;
 use holdfast_protocol::SessionId;
 use holdfast_web::credentials::{ITERATIONS_IF_RANDOM, hash_password, hash_token};
 use serde_json::Value;
 use ureq::http::{Request, Response};
 
-use crate::fixture::{POOL, Site};
+use crate::fixture::{POOL, TestCluster};
 use crate::test_lac::connect_lac;
 
 /// The roles. Each has a test account of the same name.
@@ -30,8 +30,9 @@ fn token(account: &str) -> String {
     format!("token-of-{account}")
 }
 
-/// Adds `[web]`, the accounts and more sections to the files of some nodes, which form the cluster. Each node has its own address.
-fn configure(site: &Site, nodes: &[u8], more: &str) {
+/// Adds `[web]`, the accounts and more sections to the files of some nodes, which form the cluster. Each node
+/// has its own address.
+fn configure(site: &TestCluster, nodes: &[u8], more: &str) {
     let password = hash_password(PASSWORD.as_bytes(), ITERATIONS_IF_RANDOM);
     let accounts = ROLES.map(|role| {
         let token = hash_token(&token(role));
@@ -53,14 +54,14 @@ struct Client {
 }
 
 #[derive(Debug)]
-struct Answer {
+struct HttpResponse {
     status: u16,
     headers: ureq::http::HeaderMap,
     text: String,
 }
 
 impl Client {
-    fn anonymous(site: &Site, node: u8) -> Self {
+    fn anonymous(site: &TestCluster, node: u8) -> Self {
         let client = Self {
             origin: format!("http://{}:9702", site.address(node)),
             headers: Vec::new(),
@@ -73,11 +74,11 @@ impl Client {
         client
     }
 
-    fn of(site: &Site, node: u8, account: &str) -> Self {
-        Self::anonymous(site, node).with("authorization", &format!("Bearer {}", token(account)))
+    fn with_token(site: &TestCluster, node: u8, account: &str) -> Self {
+        Self::anonymous(site, node).with_header("authorization", &format!("Bearer {}", token(account)))
     }
 
-    fn with(mut self, name: &'static str, value: &str) -> Self {
+    fn with_header(mut self, name: &'static str, value: &str) -> Self {
         self.headers.push((name, value.to_owned()));
         self
     }
@@ -86,7 +87,7 @@ impl Client {
     fn logged_in(self, account: &str) -> Self {
         let answer = self.post_form("/login", &[("name", account), ("password", PASSWORD)]);
         assert_eq!(answer.status, 303, "{answer:?}");
-        self.with("cookie", answer.header("set-cookie").split(';').next().unwrap())
+        self.with_header("cookie", answer.header("set-cookie").split(';').next().unwrap())
     }
 
     fn open(&self, method: &str, path: &str, body: &str) -> Result<Response<ureq::Body>, ureq::Error> {
@@ -100,30 +101,30 @@ impl Client {
         for (name, value) in &self.headers {
             request = request.header(*name, value);
         }
-        let agent = ureq::Agent::from(config.timeout_global(Some(PATIENCE)).build());
+        let agent = ureq::Agent::from(config.timeout_global(Some(WAIT_TIMEOUT)).build());
         match method {
             "POST" => agent.run(request.body(body)?),
             _ => agent.run(request.body(())?),
         }
     }
 
-    fn send(&self, method: &str, path: &str, body: &str) -> Answer {
+    fn send(&self, method: &str, path: &str, body: &str) -> HttpResponse {
         let (head, mut body) = self.open(method, path, body).unwrap().into_parts();
-        Answer {
+        HttpResponse {
             status: head.status.as_u16(),
             headers: head.headers,
             text: body.read_to_string().unwrap(),
         }
     }
 
-    fn get(&self, path: &str) -> Answer {
+    fn get(&self, path: &str) -> HttpResponse {
         self.send("GET", path, "")
     }
 
-    fn post_form(&self, path: &str, fields: &[(&str, &str)]) -> Answer {
+    fn post_form(&self, path: &str, fields: &[(&str, &str)]) -> HttpResponse {
         let client = self
             .clone()
-            .with("content-type", "application/x-www-form-urlencoded");
+            .with_header("content-type", "application/x-www-form-urlencoded");
         client.send("POST", path, &serde_urlencoded::to_string(fields).unwrap())
     }
 
@@ -138,7 +139,7 @@ impl Client {
     }
 
     /// Waits until a user is online.
-    fn session(&self, site: &Site, user: &str) -> Value {
+    fn session(&self, site: &TestCluster, user: &str) -> Value {
         let (path, mut session) = (format!("/api/v1/sessions?{}", query("user", user)), Value::Null);
         site.until("the user is online", || {
             session = self.get(&path).json()["items"][0].clone();
@@ -148,7 +149,7 @@ impl Client {
     }
 }
 
-impl Answer {
+impl HttpResponse {
     fn header(&self, name: &str) -> &str {
         self.headers.get(name).map_or("", |value| value.to_str().unwrap())
     }
@@ -181,7 +182,7 @@ struct Lac(mpsc::Sender<Step>);
 type Step = Box<dyn FnOnce(&mut ConnectedLac) + Send>;
 
 impl Lac {
-    fn new(site: &Site, node: u8, tunnel: u16) -> Self {
+    fn new(site: &TestCluster, node: u8, tunnel: u16) -> Self {
         let (mut caller, (sender, steps)) =
             (connect_lac(&site.address(node), tunnel), mpsc::channel::<Step>());
         caller.until("the tunnel is up", |caller| caller.lac.established);
@@ -189,7 +190,7 @@ impl Lac {
             loop {
                 match steps.try_recv() {
                     Ok(step) => step(&mut caller),
-                    Err(mpsc::TryRecvError::Empty) => caller.turn(),
+                    Err(mpsc::TryRecvError::Empty) => caller.step(),
                     Err(mpsc::TryRecvError::Disconnected) => return,
                 }
             }
@@ -202,7 +203,9 @@ impl Lac {
         self.0
             .send(Box::new(move |caller| _ = sender.send(step(caller))))
             .unwrap();
-        result.recv_timeout(PATIENCE + Duration::from_secs(1)).unwrap()
+        result
+            .recv_timeout(WAIT_TIMEOUT + Duration::from_secs(1))
+            .unwrap()
     }
 
     fn dial(&self, call: u16, user: &str) {

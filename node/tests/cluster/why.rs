@@ -18,21 +18,21 @@ use holdfast_protocol::avp::VendorAvp;
 use holdfast_protocol::iana::VENDOR_ADSL_FORUM;
 use nix::sys::signal::Signal;
 
-use crate::fixture::{POOL, SECRET, Site, text};
-use crate::mock_radius::{SECRET as RADIUS_SECRET, Server};
+use crate::fixture::{POOL, SECRET, TestCluster, text};
+use crate::mock_radius::{MockRadius, SECRET as RADIUS_SECRET};
 use crate::test_lac::connect_lac;
 
 /// The number of lines that go down together.
 const LINES: u16 = 6;
 
 /// The user of the second call, which gets a fixed address and a walled garden for an unpaid bill.
-const UNPAID: &str = "name = \"258\"\npassword = \"pw\"\n";
+const UNPAID_USER: &str = "name = \"258\"\npassword = \"pw\"\n";
 
 /// A pool with only one assignable address.
-const FULL: &str = "[[pool]]\nname = \"full\"\nprefixes = [\"100.99.0.0/30\"]\n";
+const TINY_POOL: &str = "[[pool]]\nname = \"full\"\nprefixes = [\"100.99.0.0/30\"]\n";
 
 /// Returns configuration sections that make each user fail for a different reason.
-fn sections(server: &Server, site: &Site) -> String {
+fn sections(server: &MockRadius, site: &TestCluster) -> String {
     let (address, port) = (server.access.ip(), server.access.port());
     let nobody = site.address(4);
     format!(
@@ -50,11 +50,11 @@ fn sections(server: &Server, site: &Site) -> String {
     )
 }
 
-struct Desk {
-    site: Site,
+struct SupportDesk {
+    site: TestCluster,
 }
 
-impl Desk {
+impl SupportDesk {
     fn call(&self, user: &str, password: &str, secret: &str, host_name: &str) -> Output {
         let target = self.site.address(1);
         let args = [
@@ -76,7 +76,7 @@ impl Desk {
     }
 
     /// Starts a trace on node 2, and dials at node 1 until the trace contains all of `wanted`.
-    fn traces(&self, who: &str, more: &[&str], wanted: &[&str], dial: impl Fn()) {
+    fn assert_trace_contains(&self, who: &str, more: &[&str], wanted: &[&str], dial: impl Fn()) {
         let mut trace = self
             .site
             .command(&["trace", who, "--for", "2m", "--config", "2.toml"]);
@@ -99,7 +99,7 @@ impl Desk {
     }
 
     /// Waits until the output of `holdfast why` on `node` contains all of `words`.
-    fn hears(&self, node: u8, who: &str, words: &[&str]) {
+    fn until_why_contains(&self, node: u8, who: &str, words: &[&str]) {
         let config = format!("{node}.toml");
         let mut said = String::new();
         let what = format!("node {node} says of {who}: {words:?}");
@@ -125,23 +125,23 @@ fn online(caller: &mut ConnectedLac, call: u16) -> SessionId {
 }
 
 #[test]
-fn whatever_keeps_somebody_offline_is_told_by_every_node() {
-    let site = Site::new();
-    let server = Server::start(&site.address(0));
-    let held = format!("{UNPAID}address = \"100.64.0.77\"\npolicy = \"unpaid\"\n");
+fn every_node_explains_why_a_subscriber_is_offline() {
+    let site = TestCluster::new();
+    let server = MockRadius::start(&site.address(0));
+    let held = format!("{UNPAID_USER}address = \"100.64.0.77\"\npolicy = \"unpaid\"\n");
     for node in 1..=3 {
         site.configure(node, &[1, 2, 3], POOL, &sections(&server, &site));
         let file = site.path(&format!("{node}.toml"));
         let written = fs::read_to_string(&file).expect("written");
         let hasty = "[ppp]\nsetup_timeout = \"5s\"\n";
-        let written = written.replace("[ppp]\n", hasty).replace(UNPAID, &held);
+        let written = written.replace("[ppp]\n", hasty).replace(UNPAID_USER, &held);
         // Append this pool after the one that all other users get.
-        fs::write(&file, written + FULL).expect("written");
+        fs::write(&file, written + TINY_POOL).expect("written");
     }
     let check = site.holdfast(&["check", "--config", "1.toml"]);
     assert!(check.status.success(), "{}", text(&check.stderr));
     let [first, _second, _third] = site.start_three();
-    let desk = Desk { site };
+    let desk = SupportDesk { site };
 
     let refused =
         |user: &str, password: &str| assert!(!desk.call(user, password, SECRET, "bng-1").status.success());
@@ -165,12 +165,12 @@ fn whatever_keeps_somebody_offline_is_told_by_every_node() {
     for call in 1..=LINES {
         online(&mut caller, call);
     }
-    desk.hears(
+    desk.until_why_contains(
         2,
         &(1 << 8 | 1).to_string(),
         &["has been online since", "100.64.0."],
     );
-    desk.hears(
+    desk.until_why_contains(
         3,
         "258",
         &[
@@ -199,7 +199,7 @@ fn whatever_keeps_somebody_offline_is_told_by_every_node() {
     let last_user = (1 << 8 | (LINES + 1)).to_string();
     assert!(ask(&["disconnect", "--user", &last_user]).contains("disconnected 1 session of"));
     caller.until("it is over", |caller| caller.lac.call(last).over);
-    desk.hears(3, &last_user, &["has been offline since", "ended by an operator"]);
+    desk.until_why_contains(3, &last_user, &["has been offline since", "ended by an operator"]);
     let wanted = [
         "node 1",
         "LCP Configure-Request",
@@ -207,14 +207,14 @@ fn whatever_keeps_somebody_offline_is_told_by_every_node() {
         "waiting for RADIUS",
         "the address is in use",
     ];
-    desk.traces("twin", &[], &wanted, || refused("twin@isp.example", "pw"));
+    desk.assert_trace_contains("twin", &[], &wanted, || refused("twin@isp.example", "pw"));
     let with_packets = ["--packets", "ticket 4711"];
     let wanted = [
         "LCP Configure-Request",
         "<- ICMP echo request",
         "-> ICMP echo reply",
     ];
-    desk.traces("grace", &with_packets, &wanted, || {
+    desk.assert_trace_contains("grace", &with_packets, &wanted, || {
         desk.call("grace", "pw", SECRET, "bng-1");
     });
     assert!(desk.site.log(2).contains("ticket 4711"));
@@ -276,24 +276,24 @@ fn whatever_keeps_somebody_offline_is_told_by_every_node() {
     ];
     for (who, words) in said {
         for node in 1..=3 {
-            desk.hears(node, who, words);
+            desk.until_why_contains(node, who, words);
         }
     }
 
     first.stop(Signal::SIGKILL);
-    desk.site.until_whole(2, &[2, 3]);
+    desk.site.until_all_groups_owned(2, &[2, 3]);
     for (who, words) in said {
-        desk.hears(3, who, words);
+        desk.until_why_contains(3, who, words);
     }
     let _first = desk.site.start(1);
-    desk.site.until_whole(1, &[1, 2, 3]);
-    desk.hears(1, "ada", &["wrong password"]);
+    desk.site.until_all_groups_owned(1, &[1, 2, 3]);
+    desk.until_why_contains(1, "ada", &["wrong password"]);
 
     assert!(ask(&["export", "ada"]).contains("\"wrong_password\""));
     assert!(ask(&["forget", "ADA"]).contains("1 call deleted from the history"));
     for node in 1..=3 {
-        desk.hears(node, "ada", &["ada@dead.example"]);
-        desk.hears(node, "030-ada", &["ada@dead.example"]);
+        desk.until_why_contains(node, "ada", &["ada@dead.example"]);
+        desk.until_why_contains(node, "030-ada", &["ada@dead.example"]);
     }
     assert!(
         desk.site
@@ -316,7 +316,7 @@ fn dial(caller: &mut ConnectedLac, call: u16, user: &str) -> SessionId {
         avp(2, format!("DEU.X.{call}")),
     ];
     assert!(line.place_call(now, id, call.into(), Client::new(user, call.into())));
-    caller.turn();
+    caller.step();
     id
 }
 
@@ -334,8 +334,8 @@ fn answer_unsigned(server: &UdpSocket) -> bool {
 
 /// Node 1 owns the sessions, node 3 drops a packet, and the command runs on node 2.
 #[test]
-fn what_only_other_nodes_know_about_a_session_is_told() {
-    let site = Site::new();
+fn why_includes_diagnostics_from_other_nodes() {
+    let site = TestCluster::new();
     let server = UdpSocket::bind((site.address(0), 0)).expect("an address of loopback");
     server
         .set_read_timeout(Some(Duration::from_millis(2)))
@@ -349,7 +349,7 @@ fn what_only_other_nodes_know_about_a_session_is_told() {
     );
     (1..=3).for_each(|node| site.configure(node, &[1, 2, 3], POOL, &sections));
     let _nodes = site.start_three();
-    let desk = Desk { site };
+    let desk = SupportDesk { site };
     let mut caller = connect_lac(&desk.site.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     let [ann, ..] = [(1, "ann@a"), (2, "ann@b"), (3, "joanna@a")].map(|(call, user)| {
@@ -358,7 +358,7 @@ fn what_only_other_nodes_know_about_a_session_is_told() {
         call
     });
     caller.hang_up(2);
-    desk.hears(
+    desk.until_why_contains(
         2,
         "ann",
         &[
@@ -367,18 +367,18 @@ fn what_only_other_nodes_know_about_a_session_is_told() {
             "ann@b (line 0302) is offline",
         ],
     );
-    desk.hears(2, "olt-3 pon 1/2", &["ann@b has been offline"]);
-    desk.hears(2, "DEU.X.3", &["joanna@a has been online", "no DNS server"]);
+    desk.until_why_contains(2, "olt-3 pon 1/2", &["ann@b has been offline"]);
+    desk.until_why_contains(2, "DEU.X.3", &["joanna@a has been online", "no DNS server"]);
 
     let mut forged = vec![0xff, 3, 0, 0x21];
     let packet = etherparse::PacketBuilder::ipv4([192, 0, 2, 9], [192, 0, 2, 1], 64).udp(1, 1);
     packet.write(&mut forged, &[]).expect("it fits");
-    desk.hears(3, "ann@a", &["has been online"]);
+    desk.until_why_contains(3, "ann@a", &["has been online"]);
     caller.send_to(&desk.site.address(3));
     caller.lac.call(ann).client.out.extend([forged]);
-    caller.turn();
+    caller.step();
     caller.send_to(&desk.site.address(1));
-    desk.hears(2, "ann@a", &["1 packet dropped by the source address check"]);
+    desk.until_why_contains(2, "ann@a", &["1 packet dropped by the source address check"]);
     let shown = text(
         &desk
             .site
@@ -391,7 +391,7 @@ fn what_only_other_nodes_know_about_a_session_is_told() {
 
     dial(&mut caller, 4, "zoe");
     caller.until("RADIUS is asked", |_| answer_unsigned(&server));
-    desk.hears(
+    desk.until_why_contains(
         2,
         "zoe",
         &[
@@ -401,7 +401,7 @@ fn what_only_other_nodes_know_about_a_session_is_told() {
         ],
     );
     caller.hang_up(4);
-    desk.hears(
+    desk.until_why_contains(
         2,
         "zoe",
         &[
@@ -417,16 +417,16 @@ fn what_only_other_nodes_know_about_a_session_is_told() {
         caller.lac.call(stuck).client.pap_requests > 0
     });
     caller.silent = Some(stuck);
-    desk.hears(2, "ann@b", &["phase: IPCP"]);
+    desk.until_why_contains(2, "ann@b", &["phase: IPCP"]);
     let since = std::time::Instant::now();
     caller.until("it is stuck", |_| since.elapsed() > Duration::from_secs(3));
-    desk.hears(2, "ann@b", &["phase: IPCP"]);
+    desk.until_why_contains(2, "ann@b", &["phase: IPCP"]);
     caller.hang_up(6);
-    desk.hears(2, "ann@b", &["ann@b failed to connect", "ended during IPCP"]);
+    desk.until_why_contains(2, "ann@b", &["ann@b failed to connect", "ended during IPCP"]);
 
     // The LAC sends one more ICRQ, and then nothing.
     dial(&mut caller, 5, "last");
-    desk.hears(
+    desk.until_why_contains(
         2,
         "joanna",
         &["unacknowledged control message", "Where to look: the carrier"],

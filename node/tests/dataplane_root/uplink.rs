@@ -14,8 +14,8 @@ use super::*;
 
 /// A host behind a second TUN device that the test reads. That device has no offload, so the kernel segments
 /// coalesced packets for it.
-const BEHIND: [u8; 4] = [10, 200, 0, 1];
-const BEHIND_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0x200, 0, 0, 0, 0, 1);
+const CORE_HOST: [u8; 4] = [10, 200, 0, 1];
+const CORE_HOST_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0x200, 0, 0, 0, 0, 1);
 /// A tunnel of another shard than [`TUNNEL`].
 const OTHER_TUNNEL: u16 = 0x0104;
 /// The length of each IP packet in a burst.
@@ -26,8 +26,8 @@ const BURST: usize = 60;
 const UDP: u8 = 17;
 const TCP: u8 = 6;
 
-/// Creates the device to which the kernel routes [`BEHIND`].
-fn behind() -> OwnedFd {
+/// Creates the device to which the kernel routes [`CORE_HOST`].
+fn open_core_device() -> OwnedFd {
     let config = TunConfig {
         name: "hf1".into(),
         address: [10, 254, 0, 1].into(),
@@ -45,10 +45,10 @@ fn behind() -> OwnedFd {
     device.into_descriptors().remove(0)
 }
 
-/// The next packet for [`BEHIND`] or [`BEHIND_V6`].
-fn next_behind(device: &OwnedFd) -> Vec<u8> {
+/// The next packet for [`CORE_HOST`] or [`CORE_HOST_V6`].
+fn next_core_packet(device: &OwnedFd) -> Vec<u8> {
     let mut buffer = [0; 2048];
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     while Instant::now() < deadline {
         let mut wait = [PollFd::new(device.as_fd(), PollFlags::POLLIN)];
         poll(&mut wait, 10u8).expect("a descriptor");
@@ -57,7 +57,7 @@ fn next_behind(device: &OwnedFd) -> Vec<u8> {
         };
         let packet = &buffer[..length];
         let is_v6 = packet[0] >> 4 == 6;
-        if packet[16..20] == BEHIND || is_v6 && packet[24..40] == BEHIND_V6.octets() {
+        if packet[16..20] == CORE_HOST || is_v6 && packet[24..40] == CORE_HOST_V6.octets() {
             return packet.to_vec();
         }
     }
@@ -73,13 +73,13 @@ fn packet(subscriber: u8, v6: bool, protocol: u8, count: usize) -> Vec<u8> {
             next_header: IpNumber(protocol),
             hop_limit: 64,
             source: [0x20, 1, 0x0d, 0xb8, 0, subscriber, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1],
-            destination: BEHIND_V6.octets(),
+            destination: CORE_HOST_V6.octets(),
             ..Ipv6Header::default()
         };
         header.write(&mut out).expect("a vector takes it");
     } else {
         let source = [10, 77, 0, subscriber];
-        let mut header = Ipv4Header::new((LENGTH - 20) as u16, 64, IpNumber(protocol), source, BEHIND)
+        let mut header = Ipv4Header::new((LENGTH - 20) as u16, 64, IpNumber(protocol), source, CORE_HOST)
             .expect("it is short");
         header.identification = count as u16;
         header.write(&mut out).expect("a vector takes it");
@@ -202,10 +202,10 @@ fn burst(first: usize, wrong_each: usize) -> (Vec<u8>, Vec<Vec<u8>>) {
 
 #[test]
 #[ignore = "needs root: run by the test command"]
-fn the_kernel_makes_the_packets_again_that_subscribers_sent() {
-    let _alone = own_namespace();
+fn coalesced_upstream_packets_are_segmented_back_unchanged() {
+    let _alone = enter_new_namespace();
     let (lns, lac) = lns_of_two_tunnels();
-    let device = behind();
+    let device = open_core_device();
     let before = written_to_tun();
     let mut sent = Vec::new();
     for number in 0..5 {
@@ -213,7 +213,7 @@ fn the_kernel_makes_the_packets_again_that_subscribers_sent() {
         lac.send_super_packet(&datagrams, (LENGTH + 10) as u16, lns.address());
         sent.extend(packets);
     }
-    let came: Vec<Vec<u8>> = sent.iter().map(|_| next_behind(&device)).collect();
+    let came: Vec<Vec<u8>> = sent.iter().map(|_| next_core_packet(&device)).collect();
     let expected = by_flow(sent.into_iter().map(routed).collect());
     for (flow, packets) in by_flow(came) {
         assert!(packets == expected[&flow], "flow {flow:02x?}");
@@ -229,7 +229,7 @@ fn the_kernel_makes_the_packets_again_that_subscribers_sent() {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn a_tcp_connection_of_a_subscriber_carries_bursts() {
-    let _alone = own_namespace();
+    let _alone = enter_new_namespace();
     let (lns, lac) = lns();
     let listener = TcpListener::bind((OWN, 80)).expect("the TUN has the address");
     let segment = |sequence: u32, acknowledgement: u32, flags: u8, payload: &[u8]| {
@@ -253,7 +253,7 @@ fn a_tcp_connection_of_a_subscriber_carries_bursts() {
     let theirs = u32::from_be_bytes(answer[24..28].try_into().expect("four octets")) + 1;
     lac.send(&segment(100, theirs, 0x10, &[]), lns.address());
     let (mut stream, _) = listener.accept().expect("it is connected");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
     let before = written_to_tun();
     let octets: Vec<u8> = (0..40_000u32).map(|at| (at * 13 / 7) as u8).collect();
     let burst: Vec<u8> = (0u32..)

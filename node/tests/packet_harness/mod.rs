@@ -11,9 +11,13 @@ use std::time::{Duration, Instant};
 use etherparse::PacketBuilder;
 use holdfast_dataplane::sequence::SendSequence;
 use holdfast_dataplane::{
-    DropReason, Magics, SessionEntry, SessionShared, ShardTotals, TableUpdate, TunnelEntry, TunnelShared,
+    DropReason, MagicNumbers, SessionEntry, SessionShared, ShardTotals, TableUpdate, TunnelEntry,
+    TunnelShared,
 };
-use holdfast_io::{Dataplane, Inbound, Passage, PppRoute, Pulses, SendError, SocketGroup, Tun, inbound};
+use holdfast_io::{
+    Dataplane, Inbound, InterNodeTransport, PppRoute, SendError, SocketGroup, ThreadProgressRegistry, Tun,
+    inbound,
+};
 use holdfast_protocol::{SessionId, TunnelId};
 use nix::sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, SockaddrStorage, recvmsg, sendmsg};
 use tokio::sync::mpsc;
@@ -22,10 +26,10 @@ use tokio::sync::mpsc;
 pub const OWN: Ipv4Addr = Ipv4Addr::new(10, 255, 0, 1);
 
 /// The LCP magic numbers of all sessions.
-pub const MAGICS: Magics = Magics { local: 7, peer: 9 };
+pub const MAGICS: MagicNumbers = MagicNumbers { local: 7, peer: 9 };
 
 /// How long a test waits for an expected event.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub fn tunnel_id(id: u16) -> TunnelId {
     TunnelId::new(id).expect("not zero")
@@ -49,13 +53,20 @@ impl Lns {
         listen: &str,
         shards: usize,
         tun: Option<Tun>,
-        passage: Option<Arc<dyn Passage>>,
+        passage: Option<Arc<dyn InterNodeTransport>>,
     ) -> Self {
         let listen: SocketAddr = listen.parse().expect("an address");
         let sockets = SocketGroup::open(&[listen], shards).expect("the address is free");
         let (senders, inbound) = inbound::channels(shards);
-        let dataplane =
-            Dataplane::start(OWN, sockets, tun, senders, passage, &Pulses::default()).expect("threads start");
+        let dataplane = Dataplane::start(
+            OWN,
+            sockets,
+            tun,
+            senders,
+            passage,
+            &ThreadProgressRegistry::default(),
+        )
+        .expect("threads start");
         Self { dataplane, inbound }
     }
 
@@ -128,7 +139,7 @@ impl Lns {
 
     /// Waits until the totals of all shards satisfy `condition`.
     pub fn wait(&self, what: &str, condition: impl Fn(&[ShardTotals]) -> bool) -> Vec<ShardTotals> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
             let totals = self.dataplane.totals();
             if condition(&totals) {
@@ -151,7 +162,7 @@ impl Lns {
 
     /// Waits for the next message from `shard` to the control plane.
     pub fn next(&mut self, shard: usize) -> Inbound {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
             if let Ok(message) = self.inbound[shard].try_recv() {
                 return message;
@@ -180,7 +191,7 @@ pub struct Lac {
 impl Lac {
     pub fn new(address: &str) -> Self {
         let socket = UdpSocket::bind(address).expect("a loopback socket");
-        socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        socket.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
         Self { socket }
     }
 

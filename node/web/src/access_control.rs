@@ -28,7 +28,7 @@ use super::error::{Failure, Result};
 use super::keyring::Claim;
 use super::server::Connection;
 use super::throttle::{Rate, Throttle};
-use super::{Web, audit, credentials};
+use super::{WebState, audit, credentials};
 
 const LOG_TARGET: &str = "holdfast::web::guard";
 
@@ -43,13 +43,13 @@ const BODY_BYTES_MAX: usize = 8 * 1024;
 const RUNNING_MAX: usize = 8;
 const STREAMS_MAX: usize = 32;
 /// The limit on failed logins for one account name from one address.
-const FAILURES: Rate = Rate {
+const FAILED_LOGIN_RATE: Rate = Rate {
     interval: Duration::from_secs(60),
     burst: 5,
 };
 /// The limit on failed logins per account name, and also per address. It is high enough that a single address
 /// cannot lock out an account.
-const FAILURES_IN_ALL: Rate = Rate {
+const TOTAL_FAILED_LOGIN_RATE: Rate = Rate {
     interval: Duration::from_secs(10),
     burst: 30,
 };
@@ -76,12 +76,12 @@ pub struct Access {
     pub role: Option<Role>,
     /// Whether each request is written to the audit log.
     pub is_logged: bool,
-    pub client: Client,
+    pub client: ClientKind,
 }
 
 /// The kind of client that a route serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Client {
+pub enum ClientKind {
     /// A page of the console.
     Browser,
     /// A route of the API.
@@ -114,7 +114,7 @@ impl Claim for Login {
 impl Limits {
     pub fn new(metrics: &Metrics) -> Self {
         metrics.set_limit(Limit::WebRequestSize, BODY_BYTES_MAX as u64);
-        metrics.set_limit(Limit::WebLoginFailures, FAILURES.burst.into());
+        metrics.set_limit(Limit::WebLoginFailures, FAILED_LOGIN_RATE.burst.into());
         metrics.set_limit(Limit::WebStreams, STREAMS_MAX as u64);
         Self {
             accounts: Throttle::default(),
@@ -130,7 +130,7 @@ impl Limits {
     }
 }
 
-impl Web {
+impl WebState {
     /// Runs the handler of a request that `access` permits.
     pub async fn admit(&self, access: Access, request: Request, next: Next) -> Result<Response> {
         let (mut parts, body) = request.into_parts();
@@ -139,23 +139,23 @@ impl Web {
         match &caller {
             Ok(caller) => self.limit_rate(&self.limits.accounts, &caller.account.name)?,
             // Customers share the address of their portal, so only invalid links are charged to that address.
-            Err(_) if access.client == Client::Customer => {}
+            Err(_) if access.client == ClientKind::Customer => {}
             Err(_) => self.limit_stranger(connection.client)?,
         }
-        let (body, is_query) = (self.read(body).await?, parts.method.is_safe());
+        let (body, is_query) = (self.read_body(body).await?, parts.method.is_safe());
         let Some(role) = access.role else {
             if !is_query {
-                self.refuse_other_site(&parts.headers)?;
+                self.check_same_origin(&parts.headers)?;
             }
             let handler = next.run(Request::from_parts(parts, body.into()));
             return match access.client {
-                Client::Customer => to_the_end(&self.limits.link_queries, handler).await,
-                Client::Browser | Client::Program => Ok(handler.await),
+                ClientKind::Customer => run_to_completion(&self.limits.link_queries, handler).await,
+                ClientKind::Browser | ClientKind::Program => Ok(handler.await),
             };
         };
         let caller = caller.inspect_err(|_| self.note_wrong_token(&parts))?;
         let entry = audit::Entry::of(&caller, &parts, &body);
-        let verdict = self.refuse_forgery(access, &parts, &caller, &body);
+        let verdict = self.check_csrf(access, &parts, &caller, &body);
         let verdict = verdict.and_then(|()| self.require(&caller, role, &entry.request));
         verdict.inspect_err(|failure| entry.refused(&failure.error.message))?;
         if access.is_logged {
@@ -168,7 +168,10 @@ impl Web {
         };
         parts.extensions.insert(caller);
         let handler = next.run(Request::from_parts(parts, body.into()));
-        connection.slot.protecting(to_the_end(turns, handler)).await
+        connection
+            .slot
+            .protecting(run_to_completion(turns, handler))
+            .await
     }
 
     /// Authenticates a request by its bearer token, or else by its login cookie.
@@ -226,7 +229,7 @@ impl Web {
 
     /// Rate-limits an unauthenticated request by its source address.
     pub fn limit_stranger(&self, client: IpAddr) -> Result<()> {
-        self.limit_rate(&self.limits.strangers, network(client))
+        self.limit_rate(&self.limits.strangers, client_network(client))
     }
 
     fn limit_rate(&self, throttle: &Throttle, key: impl std::hash::Hash) -> Result<()> {
@@ -256,11 +259,11 @@ impl Web {
         name: &str,
         password: String,
     ) -> Result<AccountConfig> {
-        let (from, failures) = (Some(network(client)), &self.limits.failures);
+        let (from, failures) = (Some(client_network(client)), &self.limits.failures);
         let keys = [
-            ((from, Some(name)), FAILURES),
-            ((from, None), FAILURES_IN_ALL),
-            ((None, Some(name)), FAILURES_IN_ALL),
+            ((from, Some(name)), FAILED_LOGIN_RATE),
+            ((from, None), TOTAL_FAILED_LOGIN_RATE),
+            ((None, Some(name)), TOTAL_FAILED_LOGIN_RATE),
         ];
         let refund = |keys: &[_]| keys.iter().for_each(|(key, rate)| failures.refund(key, *rate));
         // An attempt counts as a failure until it has succeeded, so that parallel attempts gain nothing.
@@ -273,8 +276,8 @@ impl Web {
         }
         let account = self.config().account(name).cloned();
         let hash = account.as_ref().and_then(|account| account.password_hash.clone());
-        let check = move || credentials::is_password(hash.as_ref(), password.as_bytes());
-        let is_right = to_the_end(&self.limits.password_checks, async {
+        let check = move || credentials::verify_password(hash.as_ref(), password.as_bytes());
+        let is_right = run_to_completion(&self.limits.password_checks, async {
             tokio::task::spawn_blocking(check).await
         });
         let is_right = is_right.await?.unwrap_or(false);
@@ -309,41 +312,41 @@ impl Web {
     }
 
     /// Refuses a cross-site request, based on the Sec-Fetch-Site or Origin header.
-    fn refuse_other_site(&self, headers: &HeaderMap) -> Result<()> {
+    fn check_same_origin(&self, headers: &HeaderMap) -> Result<()> {
         let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
         let is_own = match (text("sec-fetch-site"), text(ORIGIN.as_str())) {
             (Some(site), _) => matches!(site, "same-origin" | "none"),
             (None, Some(origin)) => origin.split_once("://").map(|(_, host)| host) == text(HOST.as_str()),
             (None, None) => true,
         };
-        is_own.then_some(()).ok_or_else(|| self.forgery())
+        is_own.then_some(()).ok_or_else(|| self.csrf_error())
     }
 
     /// Protects against CSRF. A browser adds the login cookie automatically, so a command must prove that it
     /// comes from the console. A request with an API token needs no proof.
-    fn refuse_forgery(&self, access: Access, parts: &Parts, caller: &Caller, body: &[u8]) -> Result<()> {
+    fn check_csrf(&self, access: Access, parts: &Parts, caller: &Caller, body: &[u8]) -> Result<()> {
         let is_query = parts.method.is_safe();
         // Another site may link to a page.
-        if caller.login.is_none() || (is_query && access.client == Client::Browser) {
+        if caller.login.is_none() || (is_query && access.client == ClientKind::Browser) {
             return Ok(());
         }
         let is_token = |(name, value): &(String, String)| {
             name == CSRF_FIELD && bool::from(value.as_bytes().ct_eq(caller.csrf_token.as_bytes()))
         };
         if !is_query && !fields(body).iter().any(is_token) {
-            return Err(self.forgery());
+            return Err(self.csrf_error());
         }
-        self.refuse_other_site(&parts.headers)
+        self.check_same_origin(&parts.headers)
     }
 
-    fn forgery(&self) -> Failure {
+    fn csrf_error(&self) -> Failure {
         self.metrics().count(Counter::WebForbidden);
         let text =
             "the request did not come from a current page of the console; reload the page, or use a token";
         Failure::new(ErrorCode::NotAllowed, text)
     }
 
-    async fn read(&self, body: body::Body) -> Result<Bytes> {
+    async fn read_body(&self, body: body::Body) -> Result<Bytes> {
         match timeout(CLIENT_TIMEOUT, body::to_bytes(body, BODY_BYTES_MAX)).await {
             Ok(Ok(bytes)) => Ok(bytes),
             Ok(Err(_)) => {
@@ -401,7 +404,7 @@ pub fn fields(encoded: &[u8]) -> Vec<(String, String)> {
 
 /// Acquires a permit, then runs `work` to completion even if the client disconnects. A command must not stop
 /// halfway, and work that has moved to another thread must keep its permit.
-async fn to_the_end<T: Send + 'static>(
+async fn run_to_completion<T: Send + 'static>(
     turns: &Arc<Semaphore>,
     work: impl Future<Output = T> + Send + 'static,
 ) -> Result<T> {
@@ -417,7 +420,7 @@ async fn to_the_end<T: Send + 'static>(
 
 /// Returns the key for rate-limiting a client: its IPv4 address, or its IPv6 /64, because a host usually has
 /// a whole /64.
-fn network(client: IpAddr) -> IpAddr {
+fn client_network(client: IpAddr) -> IpAddr {
     match client {
         IpAddr::V4(_) => client,
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),

@@ -25,16 +25,16 @@ use serde_json::{Value, json};
 use utoipa::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 
-use super::Web;
-use super::access_control::{Access, Client};
+use super::WebState;
+use super::access_control::{Access, ClientKind};
 use super::error::Failure;
 
 const PREFIX: &str = "/api/v1";
 /// The tag of the routes that show personal data.
 const SUBSCRIBERS: &str = "subscribers";
 
-type State = axum::extract::State<Arc<Web>>;
-type Routes = OpenApiRouter<Arc<Web>>;
+type State = axum::extract::State<Arc<WebState>>;
+type Routes = OpenApiRouter<Arc<WebState>>;
 
 #[derive(OpenApi)]
 #[openapi(
@@ -52,7 +52,7 @@ type Routes = OpenApiRouter<Arc<Web>>;
 )]
 struct Description;
 
-pub fn router(web: &Arc<Web>) -> Router<Arc<Web>> {
+pub fn router(web: &Arc<WebState>) -> Router<Arc<WebState>> {
     let routes = [
         cluster::routes(),
         lists::routes(),
@@ -65,7 +65,7 @@ pub fn router(web: &Arc<Web>) -> Router<Arc<Web>> {
         .nest(PREFIX, routes)
         .split_for_parts();
     let mut description = json!(description);
-    let mut rules = complete(&mut description);
+    let mut rules = complete_description(&mut description);
     let (own_path, text) = (
         format!("{PREFIX}/openapi.json"),
         axum::body::Bytes::from(description.to_string()),
@@ -73,7 +73,7 @@ pub fn router(web: &Arc<Web>) -> Router<Arc<Web>> {
     let public = Access {
         role: None,
         is_logged: false,
-        client: Client::Program,
+        client: ClientKind::Program,
     };
     rules.insert((Method::GET, own_path.clone()), (public, true));
     let (web, rules) = (web.clone(), Arc::new(rules));
@@ -127,7 +127,7 @@ pub fn router(web: &Arc<Web>) -> Router<Arc<Web>> {
 
 /// Adds the security scheme and the error response to the OpenAPI description. Returns each operation's
 /// access rule, and whether it accepts query parameters.
-fn complete(description: &mut Value) -> HashMap<(Method, String), (Access, bool)> {
+fn complete_description(description: &mut Value) -> HashMap<(Method, String), (Access, bool)> {
     description["components"]["securitySchemes"] = json!({ "token": { "type": "http", "scheme": "bearer" } });
     let error = json!({
         "description": "The request has failed.",
@@ -152,9 +152,9 @@ fn complete(description: &mut Value) -> HashMap<(Method, String), (Access, bool)
             let is_logged = method != Method::GET || operation["tags"][0] == SUBSCRIBERS;
             operation["responses"]["default"] = error.clone();
             let client = if role.is_some() {
-                Client::Program
+                ClientKind::Program
             } else {
-                Client::Customer
+                ClientKind::Customer
             };
             let mut parameters = operation["parameters"].as_array().into_iter().flatten();
             // A portal may add a query to a link, to get around a cache.

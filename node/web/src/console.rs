@@ -1,7 +1,7 @@
 //! The web console: pages that the node renders, and one script that keeps them current.
 //!
-//! `maud` escapes every value in a template. Names from peers also pass through [`holdfast_telemetry::names::printable`], so that they
-//! cannot reorder the text around them.
+//! `maud` escapes every value in a template. Names from peers also pass through
+//! [`holdfast_telemetry::names::printable`], so that they cannot reorder the text around them.
 
 mod lacs;
 mod layout;
@@ -23,12 +23,12 @@ use axum::routing::{MethodRouter, get, post};
 use holdfast_config::Role;
 use holdfast_management::api::ErrorCode;
 
-use self::layout::Frame;
-use super::Web;
-use super::access_control::{Access, Client};
+use self::layout::PageLayout;
+use super::WebState;
+use super::access_control::{Access, ClientKind};
 use super::error::Failure;
 
-type State = axum::extract::State<Arc<Web>>;
+type State = axum::extract::State<Arc<WebState>>;
 
 /// The path, the media type and the content of each static file.
 const ASSETS: [(&str, &str, &str); 3] = [
@@ -49,14 +49,14 @@ const ASSETS: [(&str, &str, &str); 3] = [
     ),
 ];
 
-pub fn router(web: &Arc<Web>) -> Router<Arc<Web>> {
-    let guarded = |role, is_logged, route: MethodRouter<Arc<Web>>| {
+pub fn router(web: &Arc<WebState>) -> Router<Arc<WebState>> {
+    let guarded = |role, is_logged, route: MethodRouter<Arc<WebState>>| {
         let (web, access) = (
             web.clone(),
             Access {
                 role,
                 is_logged,
-                client: Client::Browser,
+                client: ClientKind::Browser,
             },
         );
         route.layer(middleware::from_fn(move |request, next| {
@@ -87,8 +87,8 @@ pub fn router(web: &Arc<Web>) -> Router<Arc<Web>> {
 
 /// Applies access control. Redirects an unauthenticated visitor to the login page, and renders any other
 /// error as a page.
-async fn admit(web: Arc<Web>, access: Access, request: Request, next: Next) -> Response {
-    let frame = Frame::new(&web, request.headers(), web.authenticate(request.headers()).ok());
+async fn admit(web: Arc<WebState>, access: Access, request: Request, next: Next) -> Response {
+    let frame = PageLayout::new(&web, request.headers(), web.authenticate(request.headers()).ok());
     let wanted = match *request.method() {
         Method::GET => request
             .uri()
@@ -121,7 +121,10 @@ fn url(path: &str, parameters: &[(&str, &str)]) -> String {
 fn user_url(names: [&str; 2], ids: [&str; 3]) -> String {
     url(
         "/line",
-        &[("who", first_of(&[names[1], names[0], first_of(&ids)]))],
+        &[(
+            "who",
+            first_non_empty(&[names[1], names[0], first_non_empty(&ids)]),
+        )],
     )
 }
 
@@ -129,12 +132,12 @@ fn user_url(names: [&str; 2], ids: [&str; 3]) -> String {
 /// the circuit ID, the remote ID and the calling number.
 fn line_url(names: [&str; 2], ids: [&str; 3]) -> String {
     match names {
-        [user, ""] if !user.is_empty() => url("/line", &[("who", user), ("line", first_of(&ids))]),
+        [user, ""] if !user.is_empty() => url("/line", &[("who", user), ("line", first_non_empty(&ids))]),
         _ => user_url(names, ids),
     }
 }
 
-fn first_of<'a>(texts: &[&'a str]) -> &'a str {
+fn first_non_empty<'a>(texts: &[&'a str]) -> &'a str {
     texts
         .iter()
         .copied()

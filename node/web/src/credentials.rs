@@ -38,7 +38,7 @@ pub(super) fn by_token<'a>(accounts: &'a [AccountConfig], token: &str) -> Option
 
 /// Checks a password against `hash`. Without a hash it takes about as long, so that timing does not reveal
 /// which accounts exist. Blocks.
-pub(super) fn is_password(hash: Option<&Secret>, password: &[u8]) -> bool {
+pub(super) fn verify_password(hash: Option<&Secret>, password: &[u8]) -> bool {
     let absent = PasswordHash {
         iterations: ITERATIONS,
         salt: "none",
@@ -77,15 +77,15 @@ mod tests {
         let hash = Secret::new(
             "pbkdf2-sha256:4096:salt:c5e478d59288c841aa530db6845c4c8d962893a001ce4e11a4963873aa98134a",
         );
-        assert!(is_password(Some(&hash), b"password"));
-        assert!(!is_password(Some(&hash), b"Password"));
-        assert!(!is_password(None, b""));
+        assert!(verify_password(Some(&hash), b"password"));
+        assert!(!verify_password(Some(&hash), b"Password"));
+        assert!(!verify_password(None, b""));
     }
 
     #[test]
     fn each_hash_of_a_password_has_its_own_salt() {
         let hashes = [(); 2].map(|()| Secret::new(hash_password(b"same", ITERATIONS_IF_RANDOM)));
         assert_ne!(hashes[0], hashes[1]);
-        assert!(hashes.iter().all(|hash| is_password(Some(hash), b"same")));
+        assert!(hashes.iter().all(|hash| verify_password(Some(hash), b"same")));
     }
 }

@@ -28,17 +28,17 @@ const SCALES: u32 = 68;
 /// A single slow reply must not flatten the mean, so the scale ends at this multiple of the highest mean.
 const LATENCY_HEADROOM: f64 = 4.0;
 
-const RED: Ink = Ink("loss", "#d1342f");
-const BLUE: Ink = Ink("latency", "#2270c9");
-const GREEN: Ink = Ink("down", "#14805e");
-const VIOLET: Ink = Ink("up", "#8a55cc");
-const AMBER: Ink = Ink("drops", "#a86500");
-const GREY: Ink = Ink("measured", "#828c9a");
-const TEXT: Ink = Ink("label", "#566170");
+const RED: Colour = Colour("loss", "#d1342f");
+const BLUE: Colour = Colour("latency", "#2270c9");
+const GREEN: Colour = Colour("down", "#14805e");
+const VIOLET: Colour = Colour("up", "#8a55cc");
+const AMBER: Colour = Colour("drops", "#a86500");
+const GREY: Colour = Colour("measured", "#828c9a");
+const TEXT: Colour = Colour("label", "#566170");
 
 /// A CSS class, and its default colour for a white background.
 #[derive(Clone, Copy)]
-struct Ink(&'static str, &'static str);
+struct Colour(&'static str, &'static str);
 
 /// Marks a login or a disconnect on the time axis.
 #[derive(Clone, Debug)]
@@ -53,7 +53,7 @@ type Values = Vec<Option<f64>>;
 
 struct Panel {
     /// The legend's entries. The first entry is the panel's title.
-    legend: Vec<(&'static str, Ink)>,
+    legend: Vec<(&'static str, Colour)>,
     /// The value at the top of the plot.
     top: f64,
     label: fn(f64) -> String,
@@ -132,9 +132,9 @@ pub fn sessions(counts: &[(u64, u64)], clock: Clock, seconds: u64) -> Markup {
     draw(&timeline, &[panel], tips, &[], &label)
 }
 
-type Select<'a> = &'a dyn Fn(fn(&Measurement) -> Option<f64>) -> Values;
+type SeriesSelector<'a> = &'a dyn Fn(fn(&Measurement) -> Option<f64>) -> Values;
 
-fn loss(values: Select<'_>) -> Panel {
+fn loss(values: SeriesSelector<'_>) -> Panel {
     let loss = values(Measurement::loss_percent);
     let top = round_up(highest(&loss).max(2.0)).min(100.0);
     // The line along the bottom distinguishes "no loss" from "not measured".
@@ -147,7 +147,7 @@ fn loss(values: Select<'_>) -> Panel {
     }
 }
 
-fn latency(values: Select<'_>) -> Panel {
+fn latency(values: SeriesSelector<'_>) -> Panel {
     let lowest = values(|it| Some(it.latency_min_us? as f64));
     let mean = values(|it| Some(it.latency_mean_us? as f64));
     let worst = values(|it| Some(it.latency_max_us? as f64));
@@ -160,7 +160,7 @@ fn latency(values: Select<'_>) -> Panel {
     }
 }
 
-fn throughput(values: Select<'_>) -> Panel {
+fn throughput(values: SeriesSelector<'_>) -> Panel {
     let (down, up) = (
         values(|it| Some(it.rates()[0] as f64)),
         values(|it| Some(it.rates()[1] as f64)),
@@ -244,7 +244,7 @@ fn draw(
 fn draw_panel(panel: &Panel, columns: usize, ticks: &[(String, String)]) -> Markup {
     html! {
         text y=(TITLE - 8) font-size="13" {
-            @for (index, (name, Ink(class, colour))) in panel.legend.iter().enumerate() {
+            @for (index, (name, Colour(class, colour))) in panel.legend.iter().enumerate() {
                 tspan class=(class) fill=(colour) dx=[(index > 0).then_some(12)] font-weight=[(*class != TEXT.0).then_some(600)] { (name) }
             }
         }
@@ -263,7 +263,7 @@ fn draw_panel(panel: &Panel, columns: usize, ticks: &[(String, String)]) -> Mark
 }
 
 fn draw_mark(mark: &Mark, x: &str, panels: usize) -> Markup {
-    let (Ink(class, colour), shape) = match mark.is_login {
+    let (Colour(class, colour), shape) = match mark.is_login {
         true => (GREEN, "m0 2l5 9h-10z"),
         false => (RED, "m0 12l5 -9h-10z"),
     };
@@ -279,7 +279,13 @@ fn draw_mark(mark: &Mark, x: &str, panels: usize) -> Markup {
 }
 
 /// Draws a bar in each column. A bar starts at the column's value in `from`, or else at the bottom.
-fn bars(from: &[Option<f64>], to: &[Option<f64>], top: f64, Ink(class, colour): Ink, opacity: f32) -> Markup {
+fn bars(
+    from: &[Option<f64>],
+    to: &[Option<f64>],
+    top: f64,
+    Colour(class, colour): Colour,
+    opacity: f32,
+) -> Markup {
     let mut path = String::new();
     for (column, to) in to
         .iter()
@@ -304,7 +310,7 @@ fn bars(from: &[Option<f64>], to: &[Option<f64>], top: f64, Ink(class, colour): 
 
 /// Draws a step line, with gaps where nothing was measured. The upload is dashed, so that it differs from the
 /// download by more than colour.
-fn steps(values: &[Option<f64>], top: f64, Ink(class, colour): Ink) -> Markup {
+fn steps(values: &[Option<f64>], top: f64, Colour(class, colour): Colour) -> Markup {
     let mut path = String::new();
     for (column, value) in values.iter().enumerate() {
         let is_joined = column > 0 && values[column - 1].is_some();

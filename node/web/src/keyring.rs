@@ -15,7 +15,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use holdfast_cluster::NodeId;
 use holdfast_config::{AccountConfig, Config, Secret};
 use holdfast_runtime::members::topics::{Listener, Topic};
-use holdfast_runtime::table::Common;
+use holdfast_runtime::table::RuntimeHandles;
 use holdfast_telemetry::throttled;
 use ring::hmac;
 use serde::de::DeserializeOwned;
@@ -39,7 +39,7 @@ pub trait Claim: Serialize + DeserializeOwned {
 /// The signing keys of all members, and the logout count of each account.
 #[derive(Debug)]
 pub struct Keyring {
-    common: Common,
+    common: RuntimeHandles,
     keys: Mutex<Keys>,
     changed: Notify,
 }
@@ -58,7 +58,7 @@ type Payload<T> = (u64, String, u64, T);
 
 impl Keyring {
     /// Loads or creates this node's key. Must be called inside a tokio runtime.
-    pub fn start(common: Common) -> Arc<Self> {
+    pub fn start(common: RuntimeHandles) -> Arc<Self> {
         let node = common.config.load().node.clone();
         let stored = load(&node.data_dir.join(FILE));
         let mut keys = Keys {
@@ -74,7 +74,7 @@ impl Keyring {
         if let Some(members) = &keyring.common.members {
             members.topics().listen(Topic::Keyring, keyring.clone());
         }
-        tokio::spawn(keyring.clone().keep(stored));
+        tokio::spawn(keyring.clone().share_and_store(stored));
         keyring
     }
 
@@ -100,7 +100,7 @@ impl Keyring {
         self.changed.notify_one();
     }
 
-    async fn keep(self: Arc<Self>, mut stored: Keys) {
+    async fn share_and_store(self: Arc<Self>, mut stored: Keys) {
         loop {
             let config = self.common.config.load_full();
             let keys = {
@@ -146,7 +146,7 @@ impl Keys {
     fn sign<T: Claim>(&self, signer: u64, account: &AccountConfig, expires_unix_s: u64, claim: &T) -> String {
         let payload = BASE64.encode(json!((signer, &account.name, expires_unix_s, claim)).to_string());
         let key = hmac::Key::new(hmac::HMAC_SHA256, &self.keys[&signer]);
-        let signature = hmac::sign(&key, &signed::<T>(account, &payload));
+        let signature = hmac::sign(&key, &bytes_to_sign::<T>(account, &payload));
         format!("{payload}.{}", BASE64.encode(signature))
     }
 
@@ -167,7 +167,7 @@ impl Keys {
         let key = hmac::Key::new(hmac::HMAC_SHA256, key);
         hmac::verify(
             &key,
-            &signed::<T>(account, payload),
+            &bytes_to_sign::<T>(account, payload),
             &BASE64.decode(signature).ok()?,
         )
         .ok()?;
@@ -199,7 +199,7 @@ impl std::fmt::Debug for Keys {
     }
 }
 
-fn signed<T: Claim>(account: &AccountConfig, payload: &str) -> Vec<u8> {
+fn bytes_to_sign<T: Claim>(account: &AccountConfig, payload: &str) -> Vec<u8> {
     let [password, token] = [&account.password_hash, &account.token_hash]
         .map(|hash| hash.as_ref().map_or(&[][..], Secret::expose));
     [T::PURPOSE.as_bytes(), password, token, payload.as_bytes()].join(&b'\n')
@@ -235,9 +235,9 @@ mod tests {
     use super::*;
 
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
-    struct Number<const IS_LOGIN: bool>(u8);
+    struct TestClaim<const IS_LOGIN: bool>(u8);
 
-    impl<const IS_LOGIN: bool> Claim for Number<IS_LOGIN> {
+    impl<const IS_LOGIN: bool> Claim for TestClaim<IS_LOGIN> {
         const PURPOSE: &str = if IS_LOGIN { "login" } else { "link" };
     }
 
@@ -256,21 +256,22 @@ mod tests {
     }
 
     #[test]
-    fn a_signature_holds_only_for_its_text_purpose_time_credentials_and_members() {
+    fn signature_is_bound_to_text_purpose_expiry_credentials_and_member() {
         let (keys, same) = (keys(&[(1, 1), (2, 2)]), config("a"));
-        let text = keys.sign(1, &same.accounts[0], 100, &Number::<true>(7));
+        let text = keys.sign(1, &same.accounts[0], 100, &TestClaim::<true>(7));
         let claim = |config: &Config, now_s, text: &str| {
-            keys.verify::<Number<true>>(config, now_s, text).map(|it| it.1.0)
+            keys.verify::<TestClaim<true>>(config, now_s, text)
+                .map(|it| it.1.0)
         };
         assert_eq!(claim(&same, 99, &text), Some(7));
         assert_eq!(claim(&same, 100, &text), None);
         assert_eq!(claim(&config("b"), 99, &text), None);
-        assert!(keys.verify::<Number<false>>(&same, 99, &text).is_none());
+        assert!(keys.verify::<TestClaim<false>>(&same, 99, &text).is_none());
         assert_eq!(
             claim(
                 &same,
                 99,
-                &keys.sign(2, &same.accounts[0], 100, &Number::<true>(7))
+                &keys.sign(2, &same.accounts[0], 100, &TestClaim::<true>(7))
             ),
             None
         );
@@ -283,14 +284,14 @@ mod tests {
     }
 
     #[test]
-    fn only_a_member_itself_replaces_its_key() {
+    fn member_can_replace_only_its_own_key() {
         let mut ours = keys(&[(1, 1), (2, 2), (3, 3)]);
         ours.merge(2, keys(&[(1, 9), (2, 9), (3, 9), (4, 9)]));
         assert!(ours == keys(&[(1, 1), (2, 9), (3, 3), (4, 9)]));
     }
 
     #[test]
-    fn a_file_of_version_1_opens() {
+    fn key_file_of_version_1_loads() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let text = format!(
             r#"{{"version":1,"keys":{{"2":{:?}}},"logouts":{{"ann":3}}}}"#,

@@ -28,7 +28,7 @@ use axum::response::Response;
 pub use self::server::{Server, StartError};
 use holdfast_config::Config;
 use holdfast_operator::NodeBackend;
-use holdfast_operator::cluster::member_rpc::AllMembers;
+use holdfast_operator::cluster::member_rpc::MemberRpc;
 use holdfast_telemetry::metrics::Metrics;
 
 /// The Content-Security-Policy: no inline script or style, nothing from another origin, and no framing.
@@ -37,23 +37,23 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
 
 /// The state that all request handlers share.
 #[derive(Debug)]
-struct Web {
-    members: Arc<AllMembers>,
+struct WebState {
+    members: Arc<MemberRpc>,
     keyring: Arc<keyring::Keyring>,
     limits: access_control::Limits,
     monitor: monitor::Monitor,
 }
 
-impl Web {
+impl WebState {
     /// Starts the background tasks on the current runtime, and returns all routes.
-    fn start(members: Arc<AllMembers>) -> Router {
+    fn start(members: Arc<MemberRpc>) -> Router {
         let web = Arc::new(Self {
             keyring: keyring::Keyring::start(members.common().clone()),
             limits: access_control::Limits::new(&members.common().metrics),
             monitor: monitor::Monitor::default(),
             members,
         });
-        tokio::spawn(monitor::keep(web.clone()));
+        tokio::spawn(monitor::run(web.clone()));
         api::router(&web).merge(console::router(&web)).with_state(web)
     }
 
@@ -71,7 +71,7 @@ impl Web {
 }
 
 /// Adds the security headers that every response has.
-fn hardened(mut response: Response) -> Response {
+fn with_security_headers(mut response: Response) -> Response {
     let headers = [
         (CONTENT_SECURITY_POLICY, POLICY),
         (X_CONTENT_TYPE_OPTIONS, "nosniff"),

@@ -7,13 +7,13 @@ use std::time::Duration;
 use holdfast_management::api::{Backend, Condition};
 use tokio::sync::watch;
 
-use super::{Web, now_unix_s};
+use super::{WebState, now_unix_s};
 
 const INTERVAL: Duration = Duration::from_secs(5);
 /// The LACs' statistics are queried only every Nth round, because the query reads the other members' disks.
 const ROUNDS_PER_LAC_QUERY: u64 = 4;
 /// How long the session count is kept.
-pub const KEPT_S: u64 = 25 * 3_600;
+pub const RETENTION_S: u64 = 25 * 3_600;
 
 /// Problems by their [`Condition::identity`].
 pub type Problems = BTreeMap<(u64, String, String), Condition>;
@@ -36,7 +36,10 @@ impl Monitor {
         let mut sessions = self.sessions();
         // The clock may have been set back.
         while sessions.pop_back_if(|(at, _)| *at >= now_s).is_some() {}
-        while sessions.pop_front_if(|(at, _)| *at + KEPT_S < now_s).is_some() {}
+        while sessions
+            .pop_front_if(|(at, _)| *at + RETENTION_S < now_s)
+            .is_some()
+        {}
         sessions.push_back((now_s, count));
     }
 
@@ -46,7 +49,7 @@ impl Monitor {
 }
 
 /// Samples the session count and the problems periodically. Spawn it as a task.
-pub async fn keep(web: Arc<Web>) {
+pub async fn run(web: Arc<WebState>) {
     let mut lacs = Vec::new();
     for round in 0_u64.. {
         if let Ok(status) = web.backend().status(false).await {

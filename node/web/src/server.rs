@@ -12,7 +12,7 @@ use holdfast_config::WebConfig;
 use holdfast_management::api::ErrorCode;
 use holdfast_monitoring::http::connections::{self, Stream};
 use holdfast_monitoring::http::{Certificate, Slot, Slots};
-use holdfast_operator::cluster::member_rpc::AllMembers;
+use holdfast_operator::cluster::member_rpc::MemberRpc;
 use holdfast_telemetry::metrics::{Counter, Limit, Metrics};
 use hyper::Request;
 use hyper::body::Incoming;
@@ -22,7 +22,7 @@ use hyper_util::service::TowerToHyperService;
 use tokio::runtime::{Builder, Handle};
 
 use super::error::Failure;
-use super::{Web, hardened};
+use super::{WebState, with_security_headers};
 
 const LOG_TARGET: &str = "holdfast::web::server";
 
@@ -46,7 +46,7 @@ pub struct Server {
     runtime: Handle,
     certificate: Option<Arc<Certificate>>,
     slots: Arc<Slots>,
-    site: Arc<Site>,
+    site: Arc<RequestHandler>,
 }
 
 /// The connection on which a request has arrived.
@@ -56,7 +56,7 @@ pub(super) struct Connection {
     pub slot: Arc<Slot>,
 }
 
-struct Site {
+struct RequestHandler {
     /// Empty while the node starts.
     router: OnceLock<Router>,
     starting: Box<dyn Fn() -> String + Send + Sync>,
@@ -85,7 +85,7 @@ impl Server {
             runtime: handle,
             certificate: certificate.map(Arc::new),
             slots: Slots::new(metrics.clone(), Limit::WebConnections),
-            site: Arc::new(Site {
+            site: Arc::new(RequestHandler {
                 router: OnceLock::new(),
                 starting: Box::new(starting),
                 metrics,
@@ -100,7 +100,7 @@ impl Server {
         let site = self.site.clone();
         let speak = move |stream, client: SocketAddr, slot| {
             let client = client.ip().to_canonical();
-            site.clone().speak(stream, Connection { client, slot })
+            site.clone().serve_connection(stream, Connection { client, slot })
         };
         tokio::spawn(connections::accept(
             listener,
@@ -113,18 +113,18 @@ impl Server {
     }
 
     /// Enables the routes. Call it when the node is ready.
-    pub fn hand_over(&self, members: Arc<AllMembers>) {
+    pub fn hand_over(&self, members: Arc<MemberRpc>) {
         let site = self.site.clone();
         self.runtime
-            .spawn(async move { _ = site.router.set(Web::start(members)) });
+            .spawn(async move { _ = site.router.set(WebState::start(members)) });
     }
 }
 
-impl Site {
-    async fn speak(self: Arc<Self>, stream: Box<dyn Stream>, connection: Connection) {
+impl RequestHandler {
+    async fn serve_connection(self: Arc<Self>, stream: Box<dyn Stream>, connection: Connection) {
         let service = service_fn(|mut request: Request<Incoming>| {
             request.extensions_mut().insert(connection.clone());
-            async { Ok::<_, Infallible>(hardened(self.answer(request).await)) }
+            async { Ok::<_, Infallible>(with_security_headers(self.handle_request(request).await)) }
         });
         if let Err(error) = connections::http1()
             .serve_connection(TokioIo::new(stream), service)
@@ -134,7 +134,7 @@ impl Site {
         }
     }
 
-    async fn answer(&self, request: Request<Incoming>) -> Response {
+    async fn handle_request(&self, request: Request<Incoming>) -> Response {
         self.metrics.count(Counter::WebRequests);
         // Yield, so that pipelined requests cannot starve other connections.
         tokio::task::yield_now().await;
@@ -148,7 +148,7 @@ impl Site {
     }
 }
 
-impl std::fmt::Debug for Site {
+impl std::fmt::Debug for RequestHandler {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Site").finish_non_exhaustive()
     }

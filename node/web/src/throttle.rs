@@ -4,7 +4,7 @@ use std::hash::{BuildHasher, Hash, RandomState};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use holdfast_lns::token_bucket::Pace;
+use holdfast_lns::token_bucket::TokenBucket;
 
 /// Keys with the same hash share a bucket. The hash is keyed, so a client cannot choose whose bucket it shares.
 const BUCKETS: usize = 16_384;
@@ -19,14 +19,14 @@ pub struct Rate {
 /// A token bucket for each key, stored as the time at which it is full again.
 pub struct Throttle {
     hasher: RandomState,
-    buckets: Mutex<Vec<Pace>>,
+    buckets: Mutex<Vec<TokenBucket>>,
 }
 
 impl Default for Throttle {
     fn default() -> Self {
         Self {
             hasher: RandomState::new(),
-            buckets: Mutex::new(vec![Pace::default(); BUCKETS]),
+            buckets: Mutex::new(vec![TokenBucket::default(); BUCKETS]),
         }
     }
 }
@@ -46,7 +46,7 @@ impl Throttle {
         self.hasher.hash_one(key) as usize % BUCKETS
     }
 
-    fn buckets(&self) -> MutexGuard<'_, Vec<Pace>> {
+    fn buckets(&self) -> MutexGuard<'_, Vec<TokenBucket>> {
         self.buckets.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

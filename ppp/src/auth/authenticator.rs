@@ -7,13 +7,13 @@ use super::packets::{chap_message, chap_value, pap_message, parse_chap_value, pa
 use super::{AuthMethod, AuthRequest, Credential, Verdict, ms_chap};
 use crate::iana::{chap_code, pap_code};
 use crate::link::LinkConfig;
-use crate::negotiator::RESTART_CAP;
+use crate::negotiator::MAX_RESTART_PERIOD;
 use crate::packet::Packet;
 use crate::random::Random;
 
 /// The result of handling an authentication packet.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Heard {
+pub(crate) enum AuthPacketOutcome {
     /// New credentials, which the application must verify.
     Request(Box<AuthRequest>),
     /// The request was already answered. Send this reply again.
@@ -26,7 +26,7 @@ pub(crate) enum Heard {
 
 /// The action to take when the authentication timer expires.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Overdue {
+pub(crate) enum AuthTimeoutAction {
     /// Send this challenge.
     Send(Vec<u8>),
     /// Keep waiting. With PAP, only the peer retransmits.
@@ -36,20 +36,20 @@ pub(crate) enum Overdue {
 }
 
 #[derive(Debug)]
-enum Stage {
+enum AuthState {
     /// Waiting for the peer's PAP request or CHAP response.
     Waiting,
     /// The application is verifying the request with this identifier.
     Judging {
         id: u8,
     },
-    Answered(Answered),
+    Answered(SentAuthReply),
 }
 
 /// The reply that was sent to the peer. It is kept to answer retransmissions, also on an open link
 /// (RFC 1994 §4.2, RFC 1334 §2.2.1).
 #[derive(Debug)]
-pub(crate) struct Answered {
+pub(crate) struct SentAuthReply {
     /// The identifier of the most recent copy of the request.
     id: u8,
     good: bool,
@@ -64,7 +64,7 @@ pub(crate) struct Authenticator {
     /// The identifier of the CHAP challenge. Unused for PAP.
     id: u8,
     challenge: [u8; 16],
-    stage: Stage,
+    stage: AuthState,
     periods_left: u32,
     deadline: Option<Duration>,
 }
@@ -81,20 +81,20 @@ impl Authenticator {
             method,
             id: random.octet(),
             challenge: random.block(),
-            stage: Stage::Waiting,
+            stage: AuthState::Waiting,
             periods_left: config.max_configure,
             deadline: None,
         };
         match authenticator.next_period(now, config) {
-            Overdue::Send(challenge) => (authenticator, Some(challenge)),
-            Overdue::Wait | Overdue::GiveUp => (authenticator, None),
+            AuthTimeoutAction::Send(challenge) => (authenticator, Some(challenge)),
+            AuthTimeoutAction::Wait | AuthTimeoutAction::GiveUp => (authenticator, None),
         }
     }
 
     /// Creates the state for proxy authentication. The LAC has already collected the credentials, so only the
     /// reply remains to be sent.
     pub(crate) fn proxied(method: AuthMethod, id: u8) -> Self {
-        let stage = Stage::Judging { id };
+        let stage = AuthState::Judging { id };
         Self {
             method,
             id,
@@ -107,10 +107,10 @@ impl Authenticator {
 
     /// Creates the state for an open link, which only answers retransmissions. A restore loses the stored
     /// reply. The PAP reply can be rebuilt, but the CHAP reply cannot, because its identifier is unknown.
-    pub(crate) fn open(method: AuthMethod, answered: Option<Answered>) -> Option<Self> {
+    pub(crate) fn for_open_link(method: AuthMethod, answered: Option<SentAuthReply>) -> Option<Self> {
         let answered = match (method, answered) {
             (_, Some(answered)) => answered,
-            (AuthMethod::Pap, None) => Answered {
+            (AuthMethod::Pap, None) => SentAuthReply {
                 id: 0,
                 good: true,
                 message: Vec::new(),
@@ -118,16 +118,16 @@ impl Authenticator {
             (AuthMethod::ChapMd5 | AuthMethod::MsChapV2, None) => return None,
         };
         Some(Self {
-            stage: Stage::Answered(answered),
+            stage: AuthState::Answered(answered),
             ..Self::proxied(method, 0)
         })
     }
 
     /// Returns the sent reply, which is the only state that an open link keeps.
-    pub(crate) fn into_answered(self) -> Option<Answered> {
+    pub(crate) fn into_sent_reply(self) -> Option<SentAuthReply> {
         match self.stage {
-            Stage::Answered(answered) => Some(answered),
-            Stage::Waiting | Stage::Judging { .. } => None,
+            AuthState::Answered(answered) => Some(answered),
+            AuthState::Waiting | AuthState::Judging { .. } => None,
         }
     }
 
@@ -136,10 +136,10 @@ impl Authenticator {
     }
 
     /// Returns the identifier of the request that is being verified, if any.
-    pub(crate) fn judged_id(&self) -> Option<u8> {
+    pub(crate) fn pending_request_id(&self) -> Option<u8> {
         match self.stage {
-            Stage::Judging { id } => Some(id),
-            Stage::Waiting | Stage::Answered(_) => None,
+            AuthState::Judging { id } => Some(id),
+            AuthState::Waiting | AuthState::Answered(_) => None,
         }
     }
 
@@ -150,43 +150,47 @@ impl Authenticator {
     /// Encodes the sent reply again, in case it was lost. A duplicate is harmless (RFC 1994 §4.2).
     pub(crate) fn repeat_answer(&self) -> Option<Vec<u8>> {
         match &self.stage {
-            Stage::Answered(answered) => Some(self.encode_answer(answered)),
-            Stage::Waiting | Stage::Judging { .. } => None,
+            AuthState::Answered(answered) => Some(self.encode_answer(answered)),
+            AuthState::Waiting | AuthState::Judging { .. } => None,
         }
     }
 
     /// Handles a packet of the negotiated authentication protocol.
-    pub(crate) fn handle_packet(&mut self, packet: &Packet<'_>) -> Heard {
+    pub(crate) fn handle_packet(&mut self, packet: &Packet<'_>) -> AuthPacketOutcome {
         let expected = match self.method {
             AuthMethod::Pap => pap_code::AUTHENTICATE_REQUEST,
             AuthMethod::ChapMd5 | AuthMethod::MsChapV2 => chap_code::RESPONSE,
         };
         if packet.code != expected {
-            return Heard::Nothing;
+            return AuthPacketOutcome::Nothing;
         }
         // A PAP retransmission has a new identifier (RFC 1334 §2.2.1), so the reply uses the latest one. A
         // CHAP response must carry the identifier of the challenge.
         let any_id = self.method == AuthMethod::Pap;
         match &mut self.stage {
-            Stage::Waiting => {}
-            Stage::Judging { id } | Stage::Answered(Answered { id, .. }) if !any_id && *id != packet.id => {
-                return Heard::Nothing;
+            AuthState::Waiting => {}
+            AuthState::Judging { id } | AuthState::Answered(SentAuthReply { id, .. })
+                if !any_id && *id != packet.id =>
+            {
+                return AuthPacketOutcome::Nothing;
             }
-            Stage::Judging { id } => {
+            AuthState::Judging { id } => {
                 *id = packet.id;
-                return Heard::Pending;
+                return AuthPacketOutcome::Pending;
             }
-            Stage::Answered(answered) => {
+            AuthState::Answered(answered) => {
                 answered.id = packet.id;
-                return self.repeat_answer().map_or(Heard::Nothing, Heard::Repeat);
+                return self
+                    .repeat_answer()
+                    .map_or(AuthPacketOutcome::Nothing, AuthPacketOutcome::Repeat);
             }
         }
         let Some(request) = self.read_request(packet) else {
-            return Heard::Nothing;
+            return AuthPacketOutcome::Nothing;
         };
-        self.stage = Stage::Judging { id: packet.id };
+        self.stage = AuthState::Judging { id: packet.id };
         self.deadline = None;
-        Heard::Request(Box::new(request))
+        AuthPacketOutcome::Request(Box::new(request))
     }
 
     fn read_request(&self, packet: &Packet<'_>) -> Option<AuthRequest> {
@@ -224,8 +228,8 @@ impl Authenticator {
     /// failure.
     pub(crate) fn answer(&mut self, verdict: &Verdict) -> (Vec<u8>, bool) {
         let id = match self.stage {
-            Stage::Judging { id } | Stage::Answered(Answered { id, .. }) => id,
-            Stage::Waiting => unreachable!("a verdict follows a request"),
+            AuthState::Judging { id } | AuthState::Answered(SentAuthReply { id, .. }) => id,
+            AuthState::Waiting => unreachable!("a verdict follows a request"),
         };
         let (good, data) = match (self.method, verdict) {
             (
@@ -268,13 +272,13 @@ impl Authenticator {
                 Verdict::Reject { message, .. } | Verdict::Unavailable { message },
             ) => (false, message.clone()),
         };
-        let answered = Answered {
+        let answered = SentAuthReply {
             id,
             good,
             message: chap_message(&data).to_vec(),
         };
         let reply = self.encode_answer(&answered);
-        self.stage = Stage::Answered(answered);
+        self.stage = AuthState::Answered(answered);
         (reply, good)
     }
 
@@ -284,8 +288,8 @@ impl Authenticator {
         ms_chap::failure_message(error.unwrap_or(AUTHENTICATION_FAILURE), &self.challenge, text)
     }
 
-    fn encode_answer(&self, answered: &Answered) -> Vec<u8> {
-        let Answered { id, good, message } = answered;
+    fn encode_answer(&self, answered: &SentAuthReply) -> Vec<u8> {
+        let SentAuthReply { id, good, message } = answered;
         let (id, good) = (*id, *good);
         match self.method {
             AuthMethod::Pap => {
@@ -317,27 +321,27 @@ impl Authenticator {
         }
     }
 
-    pub(crate) fn handle_timeout(&mut self, now: Duration, config: &LinkConfig) -> Overdue {
+    pub(crate) fn handle_timeout(&mut self, now: Duration, config: &LinkConfig) -> AuthTimeoutAction {
         match self.deadline {
             Some(deadline) if now >= deadline => self.next_period(now, config),
-            Some(_) | None => Overdue::Wait,
+            Some(_) | None => AuthTimeoutAction::Wait,
         }
     }
 
     /// Starts the next timer period. The peer has Max-Configure periods to authenticate, and CHAP sends the
     /// same challenge in each.
-    fn next_period(&mut self, now: Duration, config: &LinkConfig) -> Overdue {
+    fn next_period(&mut self, now: Duration, config: &LinkConfig) -> AuthTimeoutAction {
         if self.periods_left == 0 {
             self.deadline = None;
-            return Overdue::GiveUp;
+            return AuthTimeoutAction::GiveUp;
         }
         self.periods_left -= 1;
-        self.deadline = Some(now + RESTART_CAP);
+        self.deadline = Some(now + MAX_RESTART_PERIOD);
         match self.method {
-            AuthMethod::Pap => Overdue::Wait,
+            AuthMethod::Pap => AuthTimeoutAction::Wait,
             AuthMethod::ChapMd5 | AuthMethod::MsChapV2 => {
                 let data = chap_value(&self.challenge, &config.local_name);
-                Overdue::Send(
+                AuthTimeoutAction::Send(
                     Packet {
                         code: chap_code::CHALLENGE,
                         id: self.id,

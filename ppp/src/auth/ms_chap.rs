@@ -170,7 +170,7 @@ mod tests {
 
     /// RFC 2759 §9.2.
     #[test]
-    fn the_vectors_of_the_rfc_pass() {
+    fn rfc_2759_test_vectors_match() {
         let challenge = challenge_hash(&PEER_CHALLENGE, &CHALLENGE, NAME);
         assert_eq!(challenge, 0xd02e4386bce91226_u64.to_be_bytes());
         let hash = nt_password_hash(PASSWORD).unwrap();
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_domain_before_the_name_does_not_count() {
+    fn domain_prefix_of_the_user_name_is_ignored() {
         assert!(verify(&CHALLENGE, &rfc_response(), b"REALM\\User", PASSWORD).is_some());
     }
 

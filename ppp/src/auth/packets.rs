@@ -11,26 +11,26 @@ pub(crate) const MAX_NAME: usize = 255;
 
 /// Parses a PAP Authenticate-Request: `peer-id length, peer-id, password length, password`.
 pub(super) fn parse_pap_request(data: &[u8]) -> Option<(&[u8], Secret)> {
-    let (name, rest) = counted(data)?;
-    let (password, _) = counted(rest)?;
+    let (name, rest) = split_length_prefixed(data)?;
+    let (password, _) = split_length_prefixed(rest)?;
     Some((name, Secret::new(password)))
 }
 
 /// Encodes the data of a PAP Authenticate-Request.
 pub(super) fn pap_request(name: &[u8], password: &[u8]) -> Vec<u8> {
-    [&[octet(name)], name, &[octet(password)], password].concat()
+    [&[length_prefix(name)], name, &[length_prefix(password)], password].concat()
 }
 
 /// Encodes the data of a PAP Authenticate-Ack or Authenticate-Nak: `message length, message`.
 pub(super) fn pap_message(message: &[u8]) -> Vec<u8> {
     let message = chap_message(message);
-    [&[octet(message)], message].concat()
+    [&[length_prefix(message)], message].concat()
 }
 
 /// Returns the message of a PAP Authenticate-Ack or Authenticate-Nak. Some servers omit both the message and
 /// its length.
 pub(super) fn parse_pap_message(data: &[u8]) -> &[u8] {
-    counted(data).map_or(&[], |(message, _)| message)
+    split_length_prefixed(data).map_or(&[], |(message, _)| message)
 }
 
 /// Returns the data of a CHAP Success or Failure, which is the message truncated to the maximum length.
@@ -41,20 +41,20 @@ pub(super) fn chap_message(message: &[u8]) -> &[u8] {
 /// Parses a CHAP Challenge or Response: `value size, value, name`. The name has the same length limit as in
 /// PAP.
 pub(super) fn parse_chap_value(data: &[u8]) -> Option<(&[u8], &[u8])> {
-    counted(data).filter(|(value, name)| !value.is_empty() && name.len() <= MAX_NAME)
+    split_length_prefixed(data).filter(|(value, name)| !value.is_empty() && name.len() <= MAX_NAME)
 }
 
 /// Encodes the data of a CHAP Challenge or Response.
 pub(super) fn chap_value(value: &[u8], name: &[u8]) -> Vec<u8> {
-    [&[octet(value)], value, name].concat()
+    [&[length_prefix(value)], value, name].concat()
 }
 
-fn octet(field: &[u8]) -> u8 {
+fn length_prefix(field: &[u8]) -> u8 {
     u8::try_from(field.len()).expect("names, passwords, values and messages have at most 255 octets")
 }
 
 /// Returns the first length-prefixed field and the remaining data.
-fn counted(data: &[u8]) -> Option<(&[u8], &[u8])> {
+fn split_length_prefixed(data: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = data.split_first()?;
     rest.split_at_checked(usize::from(*length))
 }
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn s_129_a_name_is_opaque() {
+    fn s_129_user_name_may_contain_any_bytes() {
         let mut octets = vec![255];
         octets.extend([0x00; 100]);
         octets.extend([0xff; 155]);
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_beyond_the_packet_are_refused() {
+    fn fields_with_invalid_lengths_are_rejected() {
         for octets in [&b""[..], b"\x05user", b"\x04user", b"\x04user\x07secret"] {
             assert!(parse_pap_request(octets).is_none(), "{octets:?}");
         }
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_is_cut_at_255_octets() {
+    fn message_is_truncated_to_255_octets() {
         assert_eq!(pap_message(b"hi"), b"\x02hi");
         assert_eq!(pap_message(&[b'x'; 300]).len(), 256);
     }

@@ -13,7 +13,7 @@ use super::verify::chap_md5;
 use super::{AuthMethod, ms_chap};
 use crate::iana::{chap_code, pap_code};
 use crate::mppe::Keys;
-use crate::negotiator::RESTART_CAP;
+use crate::negotiator::MAX_RESTART_PERIOD;
 use crate::packet::Packet;
 use crate::secret::Secret;
 
@@ -42,9 +42,9 @@ impl Login {
 
 /// The result of handling a packet or a timeout.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Progress {
+pub(crate) enum SupplicantOutcome {
     Nothing,
-    /// Send the packet that [`Supplicant::said`] returns.
+    /// Send the packet that [`Supplicant::packet_to_send`] returns.
     Say,
     Accepted,
     /// The server rejected the login with this message.
@@ -89,7 +89,7 @@ impl Supplicant {
             proof: Vec::new(),
             mppe_keys: None,
             periods_left: periods,
-            deadline: Some(now + RESTART_CAP),
+            deadline: Some(now + MAX_RESTART_PERIOD),
         }
     }
 
@@ -102,7 +102,7 @@ impl Supplicant {
     }
 
     /// Returns the PAP request or CHAP response to send or retransmit.
-    pub(crate) fn said(&self) -> Option<&[u8]> {
+    pub(crate) fn packet_to_send(&self) -> Option<&[u8]> {
         self.said.as_ref().map(Secret::expose)
     }
 
@@ -110,49 +110,52 @@ impl Supplicant {
         self.deadline
     }
 
-    pub(crate) fn handle_timeout(&mut self, now: Duration) -> Progress {
+    pub(crate) fn handle_timeout(&mut self, now: Duration) -> SupplicantOutcome {
         if self.deadline.is_none_or(|deadline| now < deadline) {
-            return Progress::Nothing;
+            return SupplicantOutcome::Nothing;
         }
         self.periods_left = self.periods_left.saturating_sub(1);
         if self.periods_left == 0 {
             self.deadline = None;
-            return Progress::GiveUp;
+            return SupplicantOutcome::GiveUp;
         }
-        self.deadline = Some(now + RESTART_CAP);
-        Progress::Say
+        self.deadline = Some(now + MAX_RESTART_PERIOD);
+        SupplicantOutcome::Say
     }
 
     /// Handles a packet of the negotiated authentication protocol. `random` is the peer challenge for
     /// MS-CHAPv2.
-    pub(crate) fn handle_packet(&mut self, packet: &Packet<'_>, random: [u8; 16]) -> Progress {
+    pub(crate) fn handle_packet(&mut self, packet: &Packet<'_>, random: [u8; 16]) -> SupplicantOutcome {
         let is_answer = self.said.is_some() && packet.id == self.id;
         match (self.method, packet.code) {
             (AuthMethod::Pap, pap_code::AUTHENTICATE_ACK) if is_answer => self.accepted(),
             (AuthMethod::Pap, pap_code::AUTHENTICATE_NAK) if is_answer => {
                 self.refused(packets::parse_pap_message(packet.data))
             }
-            (AuthMethod::Pap, _) => Progress::Nothing,
-            (_, chap_code::CHALLENGE) => self.respond(packet, random).map_or(Progress::Nothing, |said| {
-                self.id = packet.id;
-                self.said = Some(said);
-                Progress::Say
-            }),
+            (AuthMethod::Pap, _) => SupplicantOutcome::Nothing,
+            (_, chap_code::CHALLENGE) => {
+                self.respond(packet, random)
+                    .map_or(SupplicantOutcome::Nothing, |said| {
+                        self.id = packet.id;
+                        self.said = Some(said);
+                        SupplicantOutcome::Say
+                    })
+            }
             (_, chap_code::SUCCESS) if is_answer && packet.data.starts_with(&self.proof) => self.accepted(),
-            (_, chap_code::SUCCESS) if is_answer => Progress::Unproven,
+            (_, chap_code::SUCCESS) if is_answer => SupplicantOutcome::Unproven,
             (_, chap_code::FAILURE) if is_answer => self.refused(packet.data),
-            (_, _) => Progress::Nothing,
+            (_, _) => SupplicantOutcome::Nothing,
         }
     }
 
-    fn accepted(&mut self) -> Progress {
+    fn accepted(&mut self) -> SupplicantOutcome {
         self.deadline = None;
-        Progress::Accepted
+        SupplicantOutcome::Accepted
     }
 
-    fn refused(&mut self, message: &[u8]) -> Progress {
+    fn refused(&mut self, message: &[u8]) -> SupplicantOutcome {
         self.deadline = None;
-        Progress::Refused(message.to_vec())
+        SupplicantOutcome::Refused(message.to_vec())
     }
 
     /// Builds the Response to a Challenge. Returns `None` if the Challenge is malformed.
@@ -180,7 +183,7 @@ fn encode(code: u8, id: u8, data: &[u8]) -> Secret {
 mod tests {
     use proptest::prelude::*;
 
-    use super::super::{Authenticator, Heard, Verdict};
+    use super::super::{AuthPacketOutcome, Authenticator, Verdict};
     use super::*;
     use crate::link::LinkConfig;
     use crate::random::Random;
@@ -195,16 +198,18 @@ mod tests {
 
     /// Runs a supplicant against an authenticator that expects `password`, and returns the supplicant's
     /// result.
-    fn meet(method: AuthMethod, password: &[u8]) -> Progress {
+    fn authenticate_against_server(method: AuthMethod, password: &[u8]) -> SupplicantOutcome {
         let config = LinkConfig::default();
         let (mut server, challenge) = Authenticator::start(method, NOW, &config, &mut Random::new(1));
         let mut client = supplicant(method);
         if let Some(challenge) = challenge {
             let challenge = Packet::parse(&challenge).expect("a challenge");
-            assert_eq!(client.handle_packet(&challenge, [9; 16]), Progress::Say);
+            assert_eq!(client.handle_packet(&challenge, [9; 16]), SupplicantOutcome::Say);
         }
-        let said = client.said().expect("something to say").to_vec();
-        let Heard::Request(request) = server.handle_packet(&Packet::parse(&said).expect("a packet")) else {
+        let said = client.packet_to_send().expect("something to say").to_vec();
+        let AuthPacketOutcome::Request(request) =
+            server.handle_packet(&Packet::parse(&said).expect("a packet"))
+        else {
             panic!("{method:?} is not understood");
         };
         assert_eq!(request.name, b"ada");
@@ -225,10 +230,14 @@ mod tests {
     }
 
     #[test]
-    fn the_servers_half_understands_every_method() {
+    fn supplicant_and_authenticator_interoperate_with_every_method() {
         for method in METHODS {
-            assert_eq!(meet(method, b"hunter2"), Progress::Accepted, "{method:?}");
-            let Progress::Refused(text) = meet(method, b"hunter3") else {
+            assert_eq!(
+                authenticate_against_server(method, b"hunter2"),
+                SupplicantOutcome::Accepted,
+                "{method:?}"
+            );
+            let SupplicantOutcome::Refused(text) = authenticate_against_server(method, b"hunter3") else {
                 panic!("{method:?} is taken with a wrong password");
             };
             assert!(text.ends_with(b"no"), "{method:?}");
@@ -236,32 +245,39 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_does_not_know_the_password_is_found_out() {
+    fn wrong_ms_chap_authenticator_response_is_detected() {
         let mut client = supplicant(AuthMethod::MsChapV2);
         let data = packets::chap_value(&[3; 16], b"lns");
         let packet = |code, data| Packet { code, id: 4, data };
         assert_eq!(
             client.handle_packet(&packet(chap_code::CHALLENGE, &data), [9; 16]),
-            Progress::Say
+            SupplicantOutcome::Say
         );
         let wrong = b"S=0000000000000000000000000000000000000000";
         assert_eq!(
             client.handle_packet(&packet(chap_code::SUCCESS, wrong), [9; 16]),
-            Progress::Unproven
+            SupplicantOutcome::Unproven
         );
     }
 
     #[test]
-    fn what_is_not_answered_is_repeated_and_given_up() {
+    fn unanswered_request_is_retransmitted_and_then_times_out() {
         let mut client = supplicant(AuthMethod::Pap);
-        assert_eq!(client.handle_timeout(NOW), Progress::Nothing);
-        let steps = [1, 2, 3].map(|period| client.handle_timeout(NOW + RESTART_CAP * period));
-        assert_eq!(steps, [Progress::Say, Progress::Say, Progress::GiveUp]);
+        assert_eq!(client.handle_timeout(NOW), SupplicantOutcome::Nothing);
+        let steps = [1, 2, 3].map(|period| client.handle_timeout(NOW + MAX_RESTART_PERIOD * period));
+        assert_eq!(
+            steps,
+            [
+                SupplicantOutcome::Say,
+                SupplicantOutcome::Say,
+                SupplicantOutcome::GiveUp
+            ]
+        );
         assert_eq!(client.deadline(), None);
     }
 
     #[test]
-    fn fields_that_pap_cannot_carry_are_refused() {
+    fn name_or_password_over_255_bytes_is_refused() {
         let login = |name: usize, password: usize| {
             Login::new(vec![b'x'; name], Secret::new(vec![b'x'; password])).map(|_| ())
         };

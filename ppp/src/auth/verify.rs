@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn no_credential_proves_nothing() {
+    fn request_without_a_credential_fails_verification() {
         assert!(request(Credential::None).verify(&Secret::new(*b"")).is_none());
     }
 

@@ -19,7 +19,7 @@ fn client() -> Client {
 }
 
 /// A server and a client, connected without packet loss.
-struct Line {
+struct ClientServerPair {
     now: Duration,
     server: Link,
     client: Client,
@@ -30,7 +30,7 @@ struct Line {
     events: Vec<ClientEvent>,
 }
 
-impl Line {
+impl ClientServerPair {
     fn new(auth: &[AuthMethod], password: &str, with_ipv6: bool) -> Self {
         let config = LinkConfig {
             auth: auth.to_vec(),
@@ -47,7 +47,7 @@ impl Line {
     }
 
     /// Exchanges frames until neither side has any output left.
-    fn settle(&mut self) -> &[ClientEvent] {
+    fn run_until_idle(&mut self) -> &[ClientEvent] {
         loop {
             let mut is_quiet = true;
             while let Some(output) = self.server.poll_output() {
@@ -58,7 +58,7 @@ impl Line {
                         self.client.handle_frame(self.now, &frame);
                     }
                     Output::Authenticate { serial, request } => {
-                        let verdict = self.judge(&request);
+                        let verdict = self.check_credentials(&request);
                         self.server.verdict(self.now, serial, verdict);
                     }
                     Output::Commit { serial, .. } => self.server.commit_accepted(self.now, serial),
@@ -78,7 +78,7 @@ impl Line {
         }
     }
 
-    fn judge(&self, request: &AuthRequest) -> Verdict {
+    fn check_credentials(&self, request: &AuthRequest) -> Verdict {
         let accepted = request.verify(&self.password);
         if accepted.is_none() && request.credential != crate::Credential::None {
             return Verdict::Reject {
@@ -109,28 +109,28 @@ const IPV4: ClientEvent = ClientEvent::Ipv4 {
 };
 
 #[test]
-fn it_comes_in_by_every_method_and_hangs_up() {
+fn client_authenticates_with_every_method_and_hangs_up() {
     for method in [AuthMethod::Pap, AuthMethod::ChapMd5, AuthMethod::MsChapV2] {
-        let mut line = Line::new(&[method], "hunter2", false);
+        let mut line = ClientServerPair::new(&[method], "hunter2", false);
         let expected = [
             ClientEvent::LinkUp,
             ClientEvent::Authenticated(Some(method)),
             IPV4,
         ];
-        assert_eq!(line.settle(), expected);
+        assert_eq!(line.run_until_idle(), expected);
         assert!(line.server.row().is_some(), "open at the server too");
         line.events.clear();
         line.client.hang_up(line.now);
-        assert_eq!(line.settle(), [ClientEvent::Closed]);
+        assert_eq!(line.run_until_idle(), [ClientEvent::Closed]);
         assert_eq!(line.server.row(), None);
         assert_eq!(line.client.poll_timeout(), None);
     }
 }
 
 #[test]
-fn a_server_may_want_no_proof_and_offer_ipv6() {
-    let mut line = Line::new(&[], "", true);
-    let events = line.settle();
+fn client_opens_ipv4_and_ipv6_without_authentication() {
+    let mut line = ClientServerPair::new(&[], "", true);
+    let events = line.run_until_idle();
     assert_eq!(
         events[..2],
         [ClientEvent::LinkUp, ClientEvent::Authenticated(None)]
@@ -143,9 +143,9 @@ fn a_server_may_want_no_proof_and_offer_ipv6() {
 
 #[test]
 fn a_wrong_password_is_a_failure_with_the_servers_text() {
-    let mut line = Line::new(&[AuthMethod::Pap], "hunter3", false);
+    let mut line = ClientServerPair::new(&[AuthMethod::Pap], "hunter3", false);
     let refused = ClientEvent::Failed(ClientFailure::Refused(b"no".to_vec()));
-    let events = line.settle();
+    let events = line.run_until_idle();
     assert_eq!(events[..2], [ClientEvent::LinkUp, refused]);
     let failures = events
         .iter()
@@ -154,7 +154,7 @@ fn a_wrong_password_is_a_failure_with_the_servers_text() {
 }
 
 #[test]
-fn a_server_that_says_nothing_is_given_up() {
+fn client_times_out_if_the_server_does_not_respond() {
     let mut client = client();
     for _ in 0..100 {
         let Some(due) = client.poll_timeout() else { break };
@@ -169,7 +169,7 @@ fn a_server_that_says_nothing_is_given_up() {
 
 #[test]
 fn no_password_shows_in_debug_output() {
-    let mut line = Line::new(&[AuthMethod::Pap], "hunter2", false);
+    let mut line = ClientServerPair::new(&[AuthMethod::Pap], "hunter2", false);
     let mut shown = String::new();
     while line.client.supplicant.is_none() {
         let Some(Output::Frame(frame)) = line.server.poll_output() else {
@@ -193,8 +193,8 @@ proptest! {
     ) {
         const PROTOCOLS: [u16; 6] = [protocol::LCP, protocol::PAP, protocol::CHAP, protocol::IPCP, protocol::IPV6CP, 0x80fd];
         for method in [AuthMethod::Pap, AuthMethod::MsChapV2] {
-            let mut line = Line::new(&[method], "hunter2", true);
-            line.settle();
+            let mut line = ClientServerPair::new(&[method], "hunter2", true);
+            line.run_until_idle();
             for (number, code, data) in &frames {
                 let information = Packet { code: *code, id: 1, data }.encode();
                 let frame = Frame { protocol: PROTOCOLS[*number], information: &information };

@@ -11,7 +11,7 @@ use crate::random::Random;
 
 /// The action to take when the keepalive timer expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Due {
+pub(crate) enum KeepaliveAction {
     Nothing,
     SendEcho,
     /// Too many echoes went unanswered.
@@ -23,7 +23,7 @@ pub(crate) struct Keepalive {
     due: Option<Duration>,
     unanswered: u32,
     /// A running liveness check that was requested outside the regular schedule.
-    probe: Option<Probe>,
+    probe: Option<LivenessProbe>,
     /// The time of the last frame from the peer.
     heard: Option<Duration>,
     /// Whether the peer has sent a Code-Reject for Echo-Request.
@@ -31,7 +31,7 @@ pub(crate) struct Keepalive {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Probe {
+struct LivenessProbe {
     /// The peer is declared dead if nothing arrives by this time.
     until: Duration,
     /// The time of the next Echo-Request. Several are sent, because one may be lost.
@@ -61,7 +61,7 @@ impl Keepalive {
     }
 
     /// Disables the echoes, because the peer rejects Echo-Request.
-    pub(crate) fn refuse(&mut self) {
+    pub(crate) fn disable(&mut self) {
         self.refused = true;
         self.stop();
     }
@@ -74,7 +74,7 @@ impl Keepalive {
     /// Starts an immediate liveness check with the given timeout. The caller sends the first Echo-Request.
     pub(crate) fn probe(&mut self, now: Duration, patience: Duration) {
         let pause = patience / PROBE_ECHOES;
-        self.probe.get_or_insert(Probe {
+        self.probe.get_or_insert(LivenessProbe {
             until: now + patience,
             again: now + pause,
             pause,
@@ -88,20 +88,20 @@ impl Keepalive {
         self.probe = None;
     }
 
-    pub(crate) fn handle_timeout(&mut self, now: Duration, config: &LinkConfig) -> Due {
+    pub(crate) fn handle_timeout(&mut self, now: Duration, config: &LinkConfig) -> KeepaliveAction {
         if let Some(probe) = &mut self.probe {
             if now >= probe.until {
                 self.stop();
-                return Due::Dead;
+                return KeepaliveAction::Dead;
             }
             if now >= probe.again {
                 probe.again += probe.pause;
-                return Due::SendEcho;
+                return KeepaliveAction::SendEcho;
             }
         }
         match self.due {
             Some(due) if now >= due => {}
-            Some(_) | None => return Due::Nothing,
+            Some(_) | None => return KeepaliveAction::Nothing,
         }
         // Postpone the echo if a frame arrived within the last interval.
         if let Some(heard) = self
@@ -110,15 +110,15 @@ impl Keepalive {
             .filter(|heard| now < *heard + config.echo_interval)
         {
             self.due = Some(heard + config.echo_interval);
-            return Due::Nothing;
+            return KeepaliveAction::Nothing;
         }
         self.due = Some(now + config.echo_interval);
         if self.unanswered >= config.echo_failures {
             self.due = None;
-            return Due::Dead;
+            return KeepaliveAction::Dead;
         }
         self.unanswered += 1;
-        Due::SendEcho
+        KeepaliveAction::SendEcho
     }
 }
 
@@ -152,11 +152,16 @@ mod tests {
     }
 
     #[test]
-    fn silence_for_so_many_echoes_is_death() {
+    fn peer_is_dead_after_too_many_unanswered_echoes() {
         let config = config();
         let mut keepalive = Keepalive::default();
         keepalive.start(seconds(0), &config, &mut Random::new(1));
-        for want in [Due::SendEcho, Due::SendEcho, Due::SendEcho, Due::Dead] {
+        for want in [
+            KeepaliveAction::SendEcho,
+            KeepaliveAction::SendEcho,
+            KeepaliveAction::SendEcho,
+            KeepaliveAction::Dead,
+        ] {
             let now = keepalive.deadline().unwrap();
             assert_eq!(keepalive.handle_timeout(now, &config), want);
         }
@@ -164,19 +169,22 @@ mod tests {
     }
 
     #[test]
-    fn any_frame_is_life_and_puts_the_echo_off() {
+    fn any_received_frame_postpones_the_next_echo() {
         let config = config();
         let mut keepalive = Keepalive::default();
         keepalive.start(seconds(0), &config, &mut Random::new(1));
         for _ in 0..3 {
             let now = keepalive.deadline().unwrap();
-            assert_eq!(keepalive.handle_timeout(now, &config), Due::SendEcho);
+            assert_eq!(keepalive.handle_timeout(now, &config), KeepaliveAction::SendEcho);
         }
         let due = keepalive.deadline().unwrap();
         keepalive.note_received(due - seconds(15));
-        assert_eq!(keepalive.handle_timeout(due, &config), Due::Nothing);
+        assert_eq!(keepalive.handle_timeout(due, &config), KeepaliveAction::Nothing);
         assert_eq!(keepalive.deadline(), Some(due + seconds(5)));
-        assert_eq!(keepalive.handle_timeout(due + seconds(5), &config), Due::SendEcho);
+        assert_eq!(
+            keepalive.handle_timeout(due + seconds(5), &config),
+            KeepaliveAction::SendEcho
+        );
     }
 
     #[test]
@@ -194,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_probe_is_answered_by_any_frame_or_else_the_peer_is_dead() {
+    fn probe_declares_the_peer_dead_unless_any_frame_arrives() {
         let config = config();
         let mut keepalive = Keepalive::default();
         keepalive.start(seconds(0), &config, &mut Random::new(1));
@@ -205,7 +213,7 @@ mod tests {
             assert_eq!(keepalive.deadline(), Some(at));
             assert_eq!(
                 keepalive.handle_timeout(at, &config),
-                Due::SendEcho,
+                KeepaliveAction::SendEcho,
                 "the first may be lost"
             );
         }
@@ -213,7 +221,10 @@ mod tests {
         keepalive.note_received(seconds(0));
         assert_eq!(keepalive.deadline(), Some(due), "as before");
         keepalive.probe(seconds(0), seconds(0));
-        assert_eq!(keepalive.handle_timeout(seconds(0), &config), Due::Dead);
+        assert_eq!(
+            keepalive.handle_timeout(seconds(0), &config),
+            KeepaliveAction::Dead
+        );
         assert_eq!(keepalive.deadline(), None);
     }
 }

@@ -8,7 +8,7 @@ use crate::auth::AuthMethod;
 use crate::disconnect_cause::Cause;
 use crate::iana::lcp_option;
 use crate::link::LinkConfig;
-use crate::negotiator::{Answer, OptionHandling};
+use crate::negotiator::{ConfigureReply, OptionHandling};
 use crate::packet::ConfigOption;
 use crate::random::Random;
 
@@ -20,11 +20,11 @@ pub(crate) const MIN_MRU: u16 = 128;
 
 /// Number of Configure-Requests with the local magic number that are treated as coincidence. One more means
 /// that the link is looped back.
-const LOOP_ROUNDS: u32 = 4;
+const MAX_MAGIC_COLLISIONS: u32 = 4;
 
 /// The LCP options that one side requested and the other side acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Side {
+pub(crate) struct LcpParams {
     pub(crate) mru: u16,
     /// The magic number, or 0 if there is none.
     pub(crate) magic: u32,
@@ -35,7 +35,7 @@ pub(crate) struct Side {
     pub(crate) auth: Option<AuthMethod>,
 }
 
-impl Default for Side {
+impl Default for LcpParams {
     fn default() -> Self {
         Self {
             mru: DEFAULT_MRU,
@@ -53,13 +53,13 @@ pub(crate) struct LcpOptions {
     random: Random,
     /// The locally requested options. Requests omit a magic number of 0, and omit the MRU unless `send_mru`
     /// is set.
-    ours: Side,
+    ours: LcpParams,
     send_mru: bool,
     /// The authentication protocols that the peer has not refused yet. The first one is requested.
     auth: Vec<AuthMethod>,
     /// Whether the link is in the client role, and can therefore authenticate itself.
     calls: bool,
-    peer: Side,
+    peer: LcpParams,
     loops: u32,
 }
 
@@ -67,10 +67,10 @@ impl LcpOptions {
     /// Options for a negotiation from scratch.
     pub(crate) fn new(config: &LinkConfig, mut random: Random) -> Self {
         let magic = random.magic();
-        let ours = Side {
+        let ours = LcpParams {
             mru: config.mru,
             magic,
-            ..Side::default()
+            ..LcpParams::default()
         };
         Self {
             random,
@@ -78,7 +78,7 @@ impl LcpOptions {
             send_mru: true,
             auth: config.auth.clone(),
             calls: config.calling.is_some(),
-            peer: Side::default(),
+            peer: LcpParams::default(),
             loops: 0,
         }
     }
@@ -87,8 +87,8 @@ impl LcpOptions {
     pub(crate) fn agreed(
         config: &LinkConfig,
         random: Random,
-        ours: Side,
-        peer: Side,
+        ours: LcpParams,
+        peer: LcpParams,
         auth: Option<AuthMethod>,
     ) -> Self {
         let auth = auth.into_iter().collect();
@@ -105,11 +105,11 @@ impl LcpOptions {
         *self = Self::new(config, self.random.fork());
     }
 
-    pub(crate) fn ours(&self) -> Side {
+    pub(crate) fn ours(&self) -> LcpParams {
         self.ours
     }
 
-    pub(crate) fn peer(&self) -> Side {
+    pub(crate) fn peer(&self) -> LcpParams {
         self.peer
     }
 
@@ -118,7 +118,7 @@ impl LcpOptions {
         self.auth.first().copied()
     }
 
-    fn judge_one(&mut self, option: &ConfigOption, peer: &mut Side) -> Opinion {
+    fn check_peer_option(&mut self, option: &ConfigOption, peer: &mut LcpParams) -> OptionReply {
         match option.kind {
             lcp_option::MRU => match option.array().map(u16::from_be_bytes) {
                 Some(mru) if mru >= MIN_MRU => peer.mru = mru,
@@ -146,9 +146,9 @@ impl LcpOptions {
             }
             lcp_option::PFC if option.value.is_empty() => peer.pfc = true,
             lcp_option::ACFC if option.value.is_empty() => peer.acfc = true,
-            _ => return Opinion::Reject,
+            _ => return OptionReply::Reject,
         }
-        Opinion::Ack
+        OptionReply::Ack
     }
 
     fn adopt_mru(&mut self, option: &ConfigOption) {
@@ -183,20 +183,20 @@ impl LcpOptions {
 }
 
 /// The reply to a single option of the peer.
-enum Opinion {
+enum OptionReply {
     Ack,
     Nak(ConfigOption),
     Reject,
 }
 
-fn nak(kind: u8, value: impl Into<Vec<u8>>) -> Opinion {
-    Opinion::Nak(ConfigOption::new(kind, value))
+fn nak(kind: u8, value: impl Into<Vec<u8>>) -> OptionReply {
+    OptionReply::Nak(ConfigOption::new(kind, value))
 }
 
 impl LcpOptions {
     /// Rebuilds the options of the peer's Configure-Request from the negotiated values.
     pub(crate) fn peer_request(&self) -> Vec<ConfigOption> {
-        let Side {
+        let LcpParams {
             mru,
             magic,
             pfc,
@@ -237,27 +237,27 @@ impl OptionHandling for LcpOptions {
         options
     }
 
-    fn judge(&mut self, options: &[ConfigOption]) -> Result<Answer, Cause> {
-        let mut peer = Side::default();
+    fn judge(&mut self, options: &[ConfigOption]) -> Result<ConfigureReply, Cause> {
+        let mut peer = LcpParams::default();
         let (mut naked, mut rejected) = (Vec::new(), Vec::new());
         for option in options {
-            match self.judge_one(option, &mut peer) {
-                Opinion::Ack => {}
-                Opinion::Nak(wanted) => naked.push(wanted),
-                Opinion::Reject => rejected.push(option.clone()),
+            match self.check_peer_option(option, &mut peer) {
+                OptionReply::Ack => {}
+                OptionReply::Nak(wanted) => naked.push(wanted),
+                OptionReply::Reject => rejected.push(option.clone()),
             }
         }
-        if self.loops > LOOP_ROUNDS {
+        if self.loops > MAX_MAGIC_COLLISIONS {
             return Err(Cause::Loop);
         }
         if !rejected.is_empty() {
-            return Ok(Answer::Reject(rejected));
+            return Ok(ConfigureReply::Reject(rejected));
         }
         if !naked.is_empty() {
-            return Ok(Answer::Nak(naked));
+            return Ok(ConfigureReply::Nak(naked));
         }
         self.peer = peer;
-        Ok(Answer::Ack)
+        Ok(ConfigureReply::Ack)
     }
 
     fn naked(&mut self, options: &[ConfigOption], exhausted: bool) -> Result<(), Cause> {

@@ -13,20 +13,20 @@
 use std::time::Duration;
 
 use super::network::NcpLayer;
-use super::phases::{Machine, Phase};
-use super::{OpenLink, Output, Shared, Transition};
+use super::phases::{Phase, PhaseMachine};
+use super::{LinkState, OpenLink, Output, Transition};
 use crate::automaton::State;
 
 /// A commit that is not yet accepted.
 #[derive(Debug)]
-pub(super) struct InFlight {
+pub(super) struct PendingCommit {
     serial: u32,
     row: Option<Box<OpenLink>>,
 }
 
 /// Whether the first commit waits for a second network protocol. See [`super::Link::open_together`].
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) enum Together {
+pub(super) enum CommitDelay {
     #[default]
     No,
     /// The commit may wait for this long. The wait has not started yet.
@@ -35,7 +35,7 @@ pub(super) enum Together {
     Until(Duration),
 }
 
-impl Together {
+impl CommitDelay {
     pub(super) fn deadline(self) -> Option<Duration> {
         match self {
             Self::No | Self::Within(_) => None,
@@ -44,9 +44,9 @@ impl Together {
     }
 }
 
-impl Machine {
-    /// Records that the pending row is committed. [`Self::settle`] then releases the held events.
-    pub(super) fn handle_accepted(&mut self, serial: u32, shared: &mut Shared) {
+impl PhaseMachine {
+    /// Records that the pending row is committed. [`Self::reconcile_row`] then releases the held events.
+    pub(super) fn handle_accepted(&mut self, serial: u32, shared: &mut LinkState) {
         let Some(in_flight) = self.in_flight.take_if(|in_flight| in_flight.serial == serial) else {
             return;
         };
@@ -55,9 +55,9 @@ impl Machine {
 
     /// Releases held events, and requests a commit if the desired row differs from the committed one. The
     /// loop ends because each iteration consumes a held event.
-    pub(super) fn settle(&mut self, now: Duration, shared: &mut Shared) {
+    pub(super) fn reconcile_row(&mut self, now: Duration, shared: &mut LinkState) {
         if self.together.deadline().is_some_and(|until| now >= until) {
-            self.together = Together::No;
+            self.together = CommitDelay::No;
         }
         while !shared.finished && self.in_flight.is_none() {
             let desired = self.desired_row(shared);
@@ -67,49 +67,55 @@ impl Machine {
                 if desired.is_some() && self.release_ncp(now, shared) {
                     continue;
                 }
-                if desired.as_ref().is_some_and(|row| self.awaits_second(now, row)) {
+                if desired
+                    .as_ref()
+                    .is_some_and(|row| self.awaits_second_ncp(now, row))
+                {
                     return;
                 }
                 return self.commit(desired.map(Box::new), shared);
             }
-            if !self.release(now, shared) {
+            if !self.release_held_event(now, shared) {
                 return;
             }
         }
     }
 
     /// Whether the commit of `row` waits for a protocol that the peer is about to open too. Starts that wait.
-    fn awaits_second(&mut self, now: Duration, row: &OpenLink) -> bool {
+    fn awaits_second_ncp(&mut self, now: Duration, row: &OpenLink) -> bool {
         let is_missing = |layer: &&NcpLayer| row.ncps.iter().all(|open| open.ncp() != layer.ncp());
         if !self.ncps.iter().filter(is_missing).any(NcpLayer::is_half_agreed) {
             return false;
         }
-        if let Together::Within(patience) = self.together {
-            self.together = Together::Until(now + patience);
+        if let CommitDelay::Within(patience) = self.together {
+            self.together = CommitDelay::Until(now + patience);
         }
         self.together.deadline().is_some()
     }
 
-    fn commit(&mut self, row: Option<Box<OpenLink>>, shared: &mut Shared) {
-        self.together = Together::No;
+    fn commit(&mut self, row: Option<Box<OpenLink>>, shared: &mut LinkState) {
+        self.together = CommitDelay::No;
         let serial = shared.next_serial();
         let leave = Transition::Leave {
-            ending: self.leaving.as_ref().and_then(|leaving| self.end_by(leaving)),
+            ending: self
+                .leaving
+                .as_ref()
+                .and_then(|leaving| self.termination_cause(leaving)),
         };
         let transition = row.clone().map_or(leave, Transition::Open);
         shared.outputs.push(Output::Commit { serial, transition });
-        self.in_flight = Some(InFlight { serial, row });
+        self.in_flight = Some(PendingCommit { serial, row });
     }
 
     /// Returns the row that the session table should hold for the current state.
-    fn desired_row(&self, shared: &Shared) -> Option<OpenLink> {
+    fn desired_row(&self, shared: &LinkState) -> Option<OpenLink> {
         if self.leaving.is_some() || self.phase != Phase::Network || self.lcp.state() != State::Opened {
             return None;
         }
         let ncps: Vec<_> = self
             .ncps
             .iter()
-            .filter_map(|layer| layer.desired(shared.open_ncp(NcpLayer::ncp(layer))))
+            .filter_map(|layer| layer.desired_entry(shared.open_ncp(NcpLayer::ncp(layer))))
             .collect();
         if ncps.is_empty() {
             return None;
@@ -133,9 +139,9 @@ impl Machine {
     }
 
     /// Processes one held event that the committed row allows. Returns whether there was one.
-    fn release(&mut self, now: Duration, shared: &mut Shared) -> bool {
+    fn release_held_event(&mut self, now: Duration, shared: &mut LinkState) -> bool {
         if let Some(leaving) = self.leaving.take() {
-            self.follow(now, &leaving, shared);
+            self.apply_held_lcp_event(now, &leaving, shared);
             return true;
         }
         self.release_ncp(now, shared)

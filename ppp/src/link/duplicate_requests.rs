@@ -9,30 +9,30 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::output::request_hash;
-use crate::negotiator::RESTART_CAP;
+use crate::negotiator::MAX_RESTART_PERIOD;
 use crate::packet::Packet;
 
 /// Number of most recent refused requests that are remembered.
-const REFUSED_LIMIT: usize = 8;
+const MAX_REFUSED_REQUESTS: usize = 8;
 
 /// How long a duplicate may still arrive after the protocol has opened.
-const COPY_LIFETIME: Duration = RESTART_CAP;
+const DUPLICATE_WINDOW: Duration = MAX_RESTART_PERIOD;
 
 /// Identifiers and hashes of refused requests.
 #[derive(Debug, Default)]
-pub(super) struct Refused {
+pub(super) struct RefusedRequests {
     requests: VecDeque<(u8, u64)>,
     /// When the list is cleared. Set when the protocol opens, unless the list is empty.
     forget_at: Option<Duration>,
 }
 
-impl Refused {
+impl RefusedRequests {
     /// Records a request that is answered with a Nak or a Reject.
-    pub(super) fn note(&mut self, packet: &Packet<'_>) {
+    pub(super) fn insert(&mut self, packet: &Packet<'_>) {
         if self.contains(packet) {
             return;
         }
-        if self.requests.len() == REFUSED_LIMIT {
+        if self.requests.len() == MAX_REFUSED_REQUESTS {
             self.requests.pop_front();
         }
         self.requests.push_back((packet.id, request_hash(packet.data)));
@@ -44,8 +44,8 @@ impl Refused {
     }
 
     /// Starts the expiry timer when the protocol opens.
-    pub(super) fn note_open(&mut self, now: Duration) {
-        self.forget_at = (!self.requests.is_empty()).then_some(now + COPY_LIFETIME);
+    pub(super) fn start_expiry(&mut self, now: Duration) {
+        self.forget_at = (!self.requests.is_empty()).then_some(now + DUPLICATE_WINDOW);
     }
 
     pub(super) fn deadline(&self) -> Option<Duration> {

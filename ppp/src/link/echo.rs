@@ -6,12 +6,12 @@ use std::time::Duration;
 use super::{Counter, Link, OpenLink};
 use crate::disconnect_cause::Cause;
 use crate::iana::{code, protocol};
-use crate::lcp::keepalive::Due;
-use crate::lcp::options::Side;
+use crate::lcp::keepalive::KeepaliveAction;
+use crate::lcp::options::LcpParams;
 use crate::packet::{HEADER, Packet};
 
 /// Octets of magic number before the data of an echo.
-const MAGIC: usize = 4;
+const MAGIC_LEN: usize = 4;
 
 /// A parsed Echo-Request.
 struct Echo<'a> {
@@ -22,10 +22,10 @@ struct Echo<'a> {
 
 impl Link {
     pub(super) fn handle_echo(&mut self, now: Duration, packet: &Packet<'_>) {
-        let Some((ours, peer)) = self.agreed() else {
+        let Some((ours, peer)) = self.lcp_params() else {
             return self.shared.outputs.count(Counter::WrongPhase);
         };
-        let Some((magic, data)) = packet.data.split_first_chunk::<MAGIC>() else {
+        let Some((magic, data)) = packet.data.split_first_chunk::<MAGIC_LEN>() else {
             return self.shared.outputs.count(Counter::MalformedPacket);
         };
         let magic = u32::from_be_bytes(*magic);
@@ -54,7 +54,7 @@ impl Link {
 
     /// Replies to an Echo-Request. A request with the local magic number is dropped as looped back. A request
     /// with a nonzero number other than the peer's is dropped as belonging to another link.
-    fn answer_echo(&mut self, now: Duration, echo: Echo<'_>, ours: Side, peer: Side) {
+    fn answer_echo(&mut self, now: Duration, echo: Echo<'_>, ours: LcpParams, peer: LcpParams) {
         let Echo { id, magic, data } = echo;
         if magic != 0 && magic == ours.magic {
             return self.shared.outputs.count(Counter::LoopedEcho);
@@ -63,7 +63,7 @@ impl Link {
             return self.shared.outputs.count(Counter::ForeignMagic);
         }
         self.shared.keepalive.note_received(now);
-        let room = usize::from(peer.mru).saturating_sub(HEADER + MAGIC);
+        let room = usize::from(peer.mru).saturating_sub(HEADER + MAGIC_LEN);
         let reply = [&ours.magic.to_be_bytes(), &data[..data.len().min(room)]].concat();
         let packet = Packet {
             code: code::ECHO_REPLY,
@@ -77,7 +77,7 @@ impl Link {
     /// Sends an Echo-Request immediately. The link ends if nothing arrives from the peer within the timeout
     /// `patience`.
     pub fn probe(&mut self, now: Duration, patience: Duration) {
-        if self.agreed().is_none() {
+        if self.lcp_params().is_none() {
             return;
         }
         self.shared.keepalive.probe(now, patience);
@@ -85,7 +85,7 @@ impl Link {
     }
 
     fn send_echo(&mut self) {
-        let magic = self.agreed().map_or(0, |(ours, _)| ours.magic);
+        let magic = self.lcp_params().map_or(0, |(ours, _)| ours.magic);
         self.shared.send_lcp(code::ECHO_REQUEST, &magic.to_be_bytes());
     }
 
@@ -93,19 +93,19 @@ impl Link {
     /// of the session needs a commit.
     pub(super) fn handle_echo_timeout(&mut self, now: Duration) {
         match self.shared.keepalive.handle_timeout(now, &self.shared.config) {
-            Due::Nothing => {}
-            Due::SendEcho => self.send_echo(),
-            Due::Dead => {
+            KeepaliveAction::Nothing => {}
+            KeepaliveAction::SendEcho => self.send_echo(),
+            KeepaliveAction::Dead => {
                 self.with_machine(now, |machine, shared| machine.abandon(Cause::EchoTimeout, shared))
             }
         }
     }
 
     /// Returns the local and the peer's LCP parameters, if LCP is open.
-    fn agreed(&self) -> Option<(Side, Side)> {
+    fn lcp_params(&self) -> Option<(LcpParams, LcpParams)> {
         match (&self.machine, &self.shared.row) {
-            (Some(machine), _) => machine.agreed(),
-            (None, Some(row)) if !self.shared.finished => Some(row.sides()),
+            (Some(machine), _) => machine.lcp_params(),
+            (None, Some(row)) if !self.shared.finished => Some(row.lcp_params()),
             (None, Some(_) | None) => None,
         }
     }
@@ -113,13 +113,13 @@ impl Link {
 
 impl OpenLink {
     /// Returns the local and the peer's LCP parameters.
-    pub(super) fn sides(&self) -> (Side, Side) {
-        let ours = Side {
+    pub(super) fn lcp_params(&self) -> (LcpParams, LcpParams) {
+        let ours = LcpParams {
             mru: self.local_mru,
             magic: self.local_magic,
-            ..Side::default()
+            ..LcpParams::default()
         };
-        let peer = Side {
+        let peer = LcpParams {
             mru: self.peer_mru,
             magic: self.peer_magic,
             pfc: self.peer_pfc,

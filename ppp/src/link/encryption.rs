@@ -7,15 +7,17 @@
 
 use std::time::Duration;
 
-use super::phases::Machine;
-use super::{Counter, Link, LinkConfig, Shared};
+use super::phases::PhaseMachine;
+use super::{Counter, Link, LinkConfig, LinkState};
 use crate::auth::Supplicant;
 use crate::automaton::State;
-use crate::ccp::{GIVEN_UP, MppeOptions};
+use crate::ccp::{MPPE_FAILURE_CAUSE, MppeOptions};
 use crate::iana::{code, protocol};
 use crate::mppe::{Keys, Mode, Status};
 use crate::ncp::{Ncp, NcpConfig};
-use crate::negotiator::{Effect, Negotiator, OptionHandling, RESTART_CAP, Run, Trouble};
+use crate::negotiator::{
+    Effect, MAX_RESTART_PERIOD, NegotiationContext, NegotiationError, Negotiator, OptionHandling,
+};
 use crate::packet::{Packet, encode_options};
 
 /// Restart periods without a CCP packet after which a link with optional MPPE continues without it.
@@ -23,7 +25,7 @@ const SILENT_PERIODS_MAX: u8 = 3;
 
 /// The MPPE state of a link. Only links that use MPPE have it.
 #[derive(Debug, Default)]
-pub(super) struct Encryption {
+pub(super) struct MppeState {
     mode: Mode,
     keys: Option<Keys>,
     status: Status,
@@ -33,7 +35,7 @@ pub(super) struct Encryption {
 
 /// A running CCP negotiation.
 #[derive(Debug)]
-pub(super) struct Ccp {
+pub(super) struct CcpNegotiation {
     negotiator: Negotiator,
     /// The network protocols that start afterwards.
     ncps: Vec<NcpConfig>,
@@ -55,10 +57,10 @@ impl Link {
             .and_then(|machine| machine.supplicant.as_ref());
         let keys = supplicant.map_or(keys, Supplicant::mppe_keys);
         self.shared.encryption = (mode != Mode::Off).then(|| {
-            Box::new(Encryption {
+            Box::new(MppeState {
                 mode,
                 keys,
-                ..Encryption::default()
+                ..MppeState::default()
             })
         });
     }
@@ -83,7 +85,7 @@ impl Link {
     }
 }
 
-impl Shared {
+impl LinkState {
     pub(super) fn mppe_status(&self) -> Status {
         self.encryption
             .as_ref()
@@ -103,14 +105,14 @@ impl Shared {
     }
 }
 
-impl Ccp {
+impl CcpNegotiation {
     pub(super) fn deadline(&self) -> Option<Duration> {
         self.negotiator.deadline()
     }
 
     /// Buffers an NCP Configure-Request until CCP has finished. Returns `false` if the peer may not use that
     /// protocol.
-    pub(super) fn keep_early(&mut self, ncp: Ncp, packet: &[u8]) -> bool {
+    pub(super) fn buffer_ncp_request(&mut self, ncp: Ncp, packet: &[u8]) -> bool {
         let is_granted = self.ncps.iter().any(|config| config.ncp() == ncp);
         if is_granted && packet.first() == Some(&code::CONFIGURE_REQUEST) {
             self.early.retain(|(known, _)| *known != ncp);
@@ -120,10 +122,10 @@ impl Ccp {
     }
 }
 
-impl Machine {
+impl PhaseMachine {
     /// Starts CCP if MPPE is wanted, and otherwise the network protocols.
-    pub(super) fn start_encryption(&mut self, now: Duration, ncps: &[NcpConfig], shared: &mut Shared) {
-        self.ccp = Some(Ccp {
+    pub(super) fn start_encryption(&mut self, now: Duration, ncps: &[NcpConfig], shared: &mut LinkState) {
+        self.ccp = Some(CcpNegotiation {
             negotiator: Negotiator::new(0),
             ncps: ncps.to_vec(),
             early: Vec::new(),
@@ -146,7 +148,7 @@ impl Machine {
         });
     }
 
-    pub(super) fn handle_ccp(&mut self, now: Duration, octets: &[u8], shared: &mut Shared) {
+    pub(super) fn handle_ccp(&mut self, now: Duration, octets: &[u8], shared: &mut LinkState) {
         let Ok(packet) = Packet::parse_control(octets) else {
             return shared.outputs.count(Counter::MalformedPacket);
         };
@@ -158,18 +160,20 @@ impl Machine {
             // Windows sends a Terminate-Request if it is not allowed to encrypt.
             code::TERMINATE_REQUEST => {
                 negotiator.handle_packet(&packet, &mut MppeOptions, run)?;
-                Err(Trouble::Fatal(GIVEN_UP))
+                Err(NegotiationError::Fatal(MPPE_FAILURE_CAUSE))
             }
             // Fail immediately on a Terminate-Ack (the reply of a closed CCP), a Reject, or an Ack with
             // changed bits. The automaton would retransmit the same request, and get the same reply.
-            code::TERMINATE_ACK | code::CONFIGURE_REJECT => Err(Trouble::Fatal(GIVEN_UP)),
-            code::CONFIGURE_ACK if !has_our_options(&packet) => Err(Trouble::Fatal(GIVEN_UP)),
+            code::TERMINATE_ACK | code::CONFIGURE_REJECT => Err(NegotiationError::Fatal(MPPE_FAILURE_CAUSE)),
+            code::CONFIGURE_ACK if !has_our_options(&packet) => {
+                Err(NegotiationError::Fatal(MPPE_FAILURE_CAUSE))
+            }
             _ => negotiator.handle_packet(&packet, &mut MppeOptions, run),
         });
     }
 
     /// Handles the peer's Protocol-Reject for CCP.
-    pub(super) fn ccp_rejected(&mut self, now: Duration, shared: &mut Shared) {
+    pub(super) fn ccp_rejected(&mut self, now: Duration, shared: &mut LinkState) {
         if self.ccp.is_some() {
             self.give_up_mppe(now, Status::Refused, shared);
         } else if shared.mppe_status() == Status::On {
@@ -177,8 +181,8 @@ impl Machine {
         }
     }
 
-    pub(super) fn ccp_timeout(&mut self, now: Duration, shared: &mut Shared) {
-        let is_due = |ccp: &&mut Ccp| ccp.deadline().is_some_and(|deadline| now >= deadline);
+    pub(super) fn ccp_timeout(&mut self, now: Duration, shared: &mut LinkState) {
+        let is_due = |ccp: &&mut CcpNegotiation| ccp.deadline().is_some_and(|deadline| now >= deadline);
         let Some(ccp) = self.ccp.as_mut().filter(is_due) else {
             return;
         };
@@ -194,7 +198,7 @@ impl Machine {
         });
     }
 
-    fn handle_open_ccp(&mut self, now: Duration, packet: &Packet<'_>, shared: &mut Shared) {
+    fn handle_open_ccp(&mut self, now: Duration, packet: &Packet<'_>, shared: &mut LinkState) {
         let is_recent = shared
             .encryption
             .as_ref()
@@ -222,24 +226,24 @@ impl Machine {
         }
     }
 
-    fn interrupt_mppe(&mut self, now: Duration, shared: &mut Shared) {
+    fn interrupt_mppe(&mut self, now: Duration, shared: &mut LinkState) {
         shared.set_mppe_status(Status::Interrupted);
-        self.close(now, GIVEN_UP, shared);
+        self.close(now, MPPE_FAILURE_CAUSE, shared);
     }
 
     /// Ends the link if MPPE is required, and otherwise continues without it.
-    fn give_up_mppe(&mut self, now: Duration, why: Status, shared: &mut Shared) {
+    fn give_up_mppe(&mut self, now: Duration, why: Status, shared: &mut LinkState) {
         if shared.requires_mppe() {
             self.ccp = None;
             shared.set_mppe_status(why);
-            self.close(now, GIVEN_UP, shared);
+            self.close(now, MPPE_FAILURE_CAUSE, shared);
         } else {
             shared.encryption = None;
             self.leave_ccp(now, shared);
         }
     }
 
-    fn leave_ccp(&mut self, now: Duration, shared: &mut Shared) {
+    fn leave_ccp(&mut self, now: Duration, shared: &mut LinkState) {
         let Some(ccp) = self.ccp.take() else { return };
         self.start_ncps(now, &ccp.ncps, shared);
         for (ncp, request) in &ccp.early {
@@ -250,16 +254,16 @@ impl Machine {
     fn run_ccp(
         &mut self,
         now: Duration,
-        shared: &mut Shared,
-        act: impl FnOnce(&mut Negotiator, &mut Run<'_>) -> Result<(), Trouble>,
+        shared: &mut LinkState,
+        act: impl FnOnce(&mut Negotiator, &mut NegotiationContext<'_>) -> Result<(), NegotiationError>,
     ) {
         let Some(ccp) = &mut self.ccp else { return };
         // pppd hangs up if a retransmitted request reaches its open CCP, so a slow line must not cause one.
         let config = LinkConfig {
-            restart: RESTART_CAP,
+            restart: MAX_RESTART_PERIOD,
             ..LinkConfig::clone(&shared.config)
         };
-        let mut run = Run {
+        let mut run = NegotiationContext {
             now,
             config: &config,
             peer_mru: self.options.peer().mru,
@@ -270,20 +274,20 @@ impl Machine {
         for effect in run.effects {
             if let Effect::Send(packet) = effect {
                 if packet.first() == Some(&code::CONFIGURE_REQUEST) {
-                    self.repeat_answer(shared);
+                    self.resend_auth_reply(shared);
                 }
                 shared.send_packet(now, protocol::CCP, &packet);
             }
         }
         match (result, state) {
-            (Err(Trouble::Discard), _) => shared.outputs.count(Counter::Discarded),
+            (Err(NegotiationError::Discard), _) => shared.outputs.count(Counter::Discarded),
             (Ok(()), State::ReqSent | State::AckRcvd | State::AckSent) => {}
             (Ok(()), State::Opened) => {
                 let encryption = shared.encryption.get_or_insert_default();
-                (encryption.status, encryption.copies_until) = (Status::On, now + RESTART_CAP);
+                (encryption.status, encryption.copies_until) = (Status::On, now + MAX_RESTART_PERIOD);
                 self.leave_ccp(now, shared);
             }
-            (Ok(()) | Err(Trouble::Fatal(_)), _) => self.give_up_mppe(now, Status::Refused, shared),
+            (Ok(()) | Err(NegotiationError::Fatal(_)), _) => self.give_up_mppe(now, Status::Refused, shared),
         }
     }
 }

@@ -10,25 +10,27 @@
 
 use std::time::Duration;
 
-use super::duplicate_requests::Refused;
+use super::duplicate_requests::RefusedRequests;
 use super::output::request_hash;
-use super::phases::{Machine, Phase};
-use super::{Counter, LinkConfig, OpenNcp, Output, Shared};
+use super::phases::{Phase, PhaseMachine};
+use super::{Counter, LinkConfig, LinkState, OpenNcp, Output};
 use crate::automaton::{Event, State};
 use crate::disconnect_cause::Cause;
 use crate::iana::code;
 use crate::ncp::{Ncp, NcpConfig, NcpOptions};
-use crate::negotiator::{Answer, Effect, Negotiator, RESTART_CAP, Run, Trouble};
+use crate::negotiator::{
+    ConfigureReply, Effect, MAX_RESTART_PERIOD, NegotiationContext, NegotiationError, Negotiator,
+};
 use crate::packet::Packet;
 use crate::random::Random;
 
 /// How long a Configure-Request is withheld at most. By then the peer has retransmitted or abandoned it (the
 /// restart timer is 3 s, RFC 1661 §4.6), and a reply to an abandoned request would be misleading.
-const WITHHOLD: Duration = RESTART_CAP;
+const WITHHOLD_TIMEOUT: Duration = MAX_RESTART_PERIOD;
 
 /// An event that takes an NCP out of Opened. It is held until the committed row no longer has that protocol.
 #[derive(Debug)]
-pub(super) enum Held {
+pub(super) enum HeldNcpEvent {
     /// The peer's latest packet that takes the protocol out of Opened.
     Packet(Vec<u8>),
     /// The peer sent a Protocol-Reject for the protocol.
@@ -39,7 +41,7 @@ pub(super) enum Held {
 
 /// The peer's latest acceptable Configure-Request, whose Ack waits for a commit.
 #[derive(Debug)]
-struct Withheld {
+struct WithheldRequest {
     octets: Vec<u8>,
     open: OpenNcp,
     until: Duration,
@@ -54,12 +56,12 @@ pub(super) struct NcpLayer {
     granted: NcpConfig,
     negotiator: Negotiator,
     options: NcpOptions,
-    withheld: Option<Withheld>,
+    withheld: Option<WithheldRequest>,
     /// In the client role, the identifier and hash of the peer's acknowledged request.
     acknowledged: Option<(u8, u64)>,
     /// The peer's requests that this negotiation has refused.
-    refused: Refused,
-    held: Option<Held>,
+    refused: RefusedRequests,
+    held: Option<HeldNcpEvent>,
     /// The reason why the protocol ended.
     failure: Option<Cause>,
 }
@@ -73,7 +75,7 @@ impl NcpLayer {
             options: NcpOptions::new(config, link.calling.as_ref()),
             withheld: None,
             acknowledged: None,
-            refused: Refused::default(),
+            refused: RefusedRequests::default(),
             held: None,
             failure: None,
         }
@@ -114,7 +116,7 @@ impl NcpLayer {
     }
 
     /// Returns whether the protocol is open or finished, with no held events or timers.
-    pub(super) fn is_at_rest(&self) -> bool {
+    pub(super) fn is_idle(&self) -> bool {
         (self.state() == State::Opened || !self.is_active())
             && self.withheld.is_none()
             && self.held.is_none()
@@ -140,7 +142,7 @@ impl NcpLayer {
     }
 
     /// Returns the entry that the row should have for this protocol. `accepted` is the committed entry.
-    pub(super) fn desired(&self, accepted: Option<&OpenNcp>) -> Option<OpenNcp> {
+    pub(super) fn desired_entry(&self, accepted: Option<&OpenNcp>) -> Option<OpenNcp> {
         if self.held.is_some() || !self.is_active() {
             return None;
         }
@@ -152,7 +154,7 @@ impl NcpLayer {
             });
         }
         match &self.withheld {
-            Some(withheld) if self.state() == State::AckRcvd => Some(self.opening(withheld)),
+            Some(withheld) if self.state() == State::AckRcvd => Some(self.entry_after_ack(withheld)),
             // Keep the committed entry. The protocol is open, or was committed as open but the withheld
             // request has since been dropped.
             Some(_) | None => accepted.copied(),
@@ -163,7 +165,7 @@ impl NcpLayer {
 impl NcpLayer {
     /// Returns the row entry that applies once `withheld` is acknowledged. The local options may have changed
     /// since the request arrived.
-    fn opening(&self, withheld: &Withheld) -> OpenNcp {
+    fn entry_after_ack(&self, withheld: &WithheldRequest) -> OpenNcp {
         OpenNcp {
             config: self.options.agreed(),
             ..withheld.open
@@ -172,8 +174,11 @@ impl NcpLayer {
 
     /// Removes and returns the withheld request, if it matches the committed entry `accepted` and may be
     /// acknowledged.
-    fn take_released(&mut self, accepted: Option<OpenNcp>) -> Option<Withheld> {
-        let opening = self.withheld.as_ref().map(|withheld| self.opening(withheld))?;
+    fn take_released(&mut self, accepted: Option<OpenNcp>) -> Option<WithheldRequest> {
+        let opening = self
+            .withheld
+            .as_ref()
+            .map(|withheld| self.entry_after_ack(withheld))?;
         if self.state() != State::AckRcvd || Some(opening) != accepted {
             return None;
         }
@@ -181,10 +186,10 @@ impl NcpLayer {
     }
 }
 
-impl Machine {
+impl PhaseMachine {
     /// Enters the network phase after successful authentication, and negotiates the protocols that the peer
     /// may use.
-    pub(super) fn start_network(&mut self, now: Duration, configs: &[NcpConfig], shared: &mut Shared) {
+    pub(super) fn start_network(&mut self, now: Duration, configs: &[NcpConfig], shared: &mut LinkState) {
         self.phase = Phase::Network;
         if configs.is_empty() {
             return self.close(now, Cause::NoNcp(None), shared);
@@ -193,7 +198,7 @@ impl Machine {
         self.answer_unconfirmed = true;
     }
 
-    pub(super) fn start_ncps(&mut self, now: Duration, configs: &[NcpConfig], shared: &mut Shared) {
+    pub(super) fn start_ncps(&mut self, now: Duration, configs: &[NcpConfig], shared: &mut LinkState) {
         for config in configs {
             let negotiator = Negotiator::new(shared.random.octet());
             self.ncps.push(NcpLayer::new(config, negotiator, &shared.config));
@@ -207,17 +212,17 @@ impl Machine {
 
     /// Sends the authentication reply again, before each retransmitted Configure-Request. A peer that missed
     /// the reply drops these requests, and would never recover unless it retransmits its CHAP Response.
-    pub(super) fn repeat_answer(&self, shared: &mut Shared) {
+    pub(super) fn resend_auth_reply(&self, shared: &mut LinkState) {
         let auth = self.auth.as_ref().filter(|_| self.answer_unconfirmed);
         if let Some((method, answer)) = auth.and_then(|auth| Some((auth.method(), auth.repeat_answer()?))) {
             shared.outputs.send(method.protocol(), &answer);
         }
     }
 
-    pub(super) fn take_ncps_down(&mut self, now: Duration, shared: &mut Shared) {
+    pub(super) fn take_ncps_down(&mut self, now: Duration, shared: &mut LinkState) {
         for at in 0..self.ncps.len() {
             self.run_ncp(now, at, shared, |layer, run| {
-                layer.negotiator.happen(Event::Down, &layer.options, run)
+                layer.negotiator.handle_event(Event::Down, &layer.options, run)
             });
         }
         self.ncps.clear();
@@ -227,18 +232,18 @@ impl Machine {
         self.ncps.iter().position(|layer| layer.ncp == ncp)
     }
 
-    pub(super) fn handle_ncp(&mut self, now: Duration, ncp: Ncp, octets: &[u8], shared: &mut Shared) {
+    pub(super) fn handle_ncp(&mut self, now: Duration, ncp: Ncp, octets: &[u8], shared: &mut LinkState) {
         let Some(at) = self.position(ncp) else {
             return;
         };
         let Ok(packet) = Packet::parse_control(octets) else {
             return shared.outputs.count(Counter::MalformedPacket);
         };
-        if matches!(self.ncps[at].held, Some(Held::GivenUp(_))) {
+        if matches!(self.ncps[at].held, Some(HeldNcpEvent::GivenUp(_))) {
             return shared.outputs.count(Counter::WrongPhase);
         }
-        if self.ncps[at].negotiator.would_leave(&packet) {
-            self.leave_ncp(at, &packet, shared);
+        if self.ncps[at].negotiator.would_leave_opened(&packet) {
+            self.handle_packet_leaving_opened(at, &packet, shared);
         } else if packet.code == code::CONFIGURE_REQUEST {
             self.handle_request(now, at, &packet, shared);
         } else {
@@ -251,7 +256,7 @@ impl Machine {
     /// A retransmission of the acknowledged request means that the Configure-Ack was lost or crossed it. The
     /// automaton would take the peer's interface down, so the request is only acknowledged again. If user
     /// data has flowed, the peer was already up and is really renegotiating.
-    fn leave_ncp(&mut self, at: usize, packet: &Packet<'_>, shared: &mut Shared) {
+    fn handle_packet_leaving_opened(&mut self, at: usize, packet: &Packet<'_>, shared: &mut LinkState) {
         let layer = &mut self.ncps[at];
         if packet.code == code::CONFIGURE_REQUEST && layer.refused.contains(packet) {
             return shared.outputs.count(Counter::RequestRepeated);
@@ -270,11 +275,11 @@ impl Machine {
             };
             shared.outputs.send(layer.ncp.protocol(), &ack.encode());
         } else {
-            layer.held = Some(Held::Packet(packet.encode()));
+            layer.held = Some(HeldNcpEvent::Packet(packet.encode()));
         }
     }
 
-    fn handle_request(&mut self, now: Duration, at: usize, packet: &Packet<'_>, shared: &mut Shared) {
+    fn handle_request(&mut self, now: Duration, at: usize, packet: &Packet<'_>, shared: &mut LinkState) {
         if self.ncps[at].state() == State::Stopped {
             // In Stopped, the automaton would acknowledge immediately. A restart makes it send its own
             // request first.
@@ -284,70 +289,78 @@ impl Machine {
         if layer.withheld.is_some() && layer.refused.contains(packet) {
             return shared.outputs.count(Counter::RequestRepeated);
         }
-        let judged = layer.negotiator.judge(packet, &mut layer.options, &shared.config);
+        let judged = layer
+            .negotiator
+            .evaluate_request(packet, &mut layer.options, &shared.config);
         match judged {
-            Ok(answer @ Answer::Ack) if shared.config.calling.is_some() => {
+            Ok(answer @ ConfigureReply::Ack) if shared.config.calling.is_some() => {
                 layer.acknowledged = Some((packet.id, request_hash(packet.data)));
                 self.run_ncp(now, at, shared, |layer, run| {
-                    layer.negotiator.answer(packet, &answer, &layer.options, run);
+                    layer
+                        .negotiator
+                        .reply_to_request(packet, &answer, &layer.options, run);
                 });
             }
-            Ok(Answer::Ack) if layer.is_active() => {
+            Ok(ConfigureReply::Ack) if layer.is_active() => {
                 let request_hash = request_hash(packet.data);
                 let open = OpenNcp {
                     config: layer.options.agreed(),
                     request_id: packet.id,
                     request_hash,
                 };
-                layer.withheld = Some(Withheld {
+                layer.withheld = Some(WithheldRequest {
                     octets: packet.encode(),
                     open,
-                    until: now + WITHHOLD,
+                    until: now + WITHHOLD_TIMEOUT,
                 });
             }
             Ok(answer) => {
                 layer.withheld = None;
-                layer.refused.note(packet);
+                layer.refused.insert(packet);
                 self.run_ncp(now, at, shared, |layer, run| {
-                    layer.negotiator.answer(packet, &answer, &layer.options, run);
+                    layer
+                        .negotiator
+                        .reply_to_request(packet, &answer, &layer.options, run);
                 });
             }
-            Err(trouble) => self.ncp_trouble(at, trouble, shared),
+            Err(trouble) => self.handle_ncp_error(at, trouble, shared),
         }
     }
 
-    fn feed_ncp(&mut self, now: Duration, at: usize, packet: &Packet<'_>, shared: &mut Shared) {
+    fn feed_ncp(&mut self, now: Duration, at: usize, packet: &Packet<'_>, shared: &mut LinkState) {
         let mut fed = Ok(());
         self.run_ncp(now, at, shared, |layer, run| {
             fed = layer.negotiator.handle_packet(packet, &mut layer.options, run);
         });
         if let Err(trouble) = fed {
-            self.ncp_trouble(at, trouble, shared);
+            self.handle_ncp_error(at, trouble, shared);
         }
     }
 
-    fn ncp_trouble(&mut self, at: usize, trouble: Trouble, shared: &mut Shared) {
+    fn handle_ncp_error(&mut self, at: usize, trouble: NegotiationError, shared: &mut LinkState) {
         match trouble {
-            Trouble::Discard => shared.outputs.count(Counter::Discarded),
-            Trouble::Fatal(cause) => self.ncps[at].held = Some(Held::GivenUp(cause)),
+            NegotiationError::Discard => shared.outputs.count(Counter::Discarded),
+            NegotiationError::Fatal(cause) => self.ncps[at].held = Some(HeldNcpEvent::GivenUp(cause)),
         }
     }
 
     /// Handles a Protocol-Reject for one network control protocol. The other protocols are not affected.
-    pub(super) fn ncp_rejected(&mut self, now: Duration, ncp: Ncp, shared: &mut Shared) {
+    pub(super) fn ncp_rejected(&mut self, now: Duration, ncp: Ncp, shared: &mut LinkState) {
         let Some(at) = self.position(ncp) else {
             return;
         };
         if self.ncps[at].state() == State::Opened {
-            self.ncps[at].held = Some(Held::Rejected);
+            self.ncps[at].held = Some(HeldNcpEvent::Rejected);
             return;
         }
         self.run_ncp(now, at, shared, |layer, run| {
-            layer.negotiator.happen(Event::FatalReject, &layer.options, run);
+            layer
+                .negotiator
+                .handle_event(Event::FatalReject, &layer.options, run);
         });
     }
 
-    pub(super) fn ncp_timeouts(&mut self, now: Duration, shared: &mut Shared) {
+    pub(super) fn ncp_timeouts(&mut self, now: Duration, shared: &mut LinkState) {
         for at in 0..self.ncps.len() {
             self.ncps[at].refused.handle_timeout(now);
             if self.ncps[at]
@@ -366,14 +379,14 @@ impl Machine {
 
     /// Processes one held NCP event or withheld request that the committed row allows. Returns whether there
     /// was one.
-    pub(super) fn release_ncp(&mut self, now: Duration, shared: &mut Shared) -> bool {
+    pub(super) fn release_ncp(&mut self, now: Duration, shared: &mut LinkState) -> bool {
         for at in 0..self.ncps.len() {
             let accepted = shared.open_ncp(self.ncps[at].ncp).copied();
             let layer = &mut self.ncps[at];
             if accepted.is_none()
                 && let Some(held) = layer.held.take()
             {
-                self.follow_ncp(now, at, &held, shared);
+                self.apply_held_ncp_event(now, at, &held, shared);
                 return true;
             }
             if let Some(withheld) = layer.take_released(accepted) {
@@ -381,7 +394,7 @@ impl Machine {
                 self.run_ncp(now, at, shared, |layer, run| {
                     layer
                         .negotiator
-                        .answer(&packet, &Answer::Ack, &layer.options, run);
+                        .reply_to_request(&packet, &ConfigureReply::Ack, &layer.options, run);
                 });
                 return true;
             }
@@ -390,24 +403,32 @@ impl Machine {
     }
 
     /// Processes the held event, now that the row no longer has this protocol and it may leave Opened.
-    fn follow_ncp(&mut self, now: Duration, at: usize, held: &Held, shared: &mut Shared) {
+    fn apply_held_ncp_event(
+        &mut self,
+        now: Duration,
+        at: usize,
+        held: &HeldNcpEvent,
+        shared: &mut LinkState,
+    ) {
         if shared.row.is_none() {
             self.setup_deadline = Some(now + shared.config.setup_timeout);
         }
         match held {
-            Held::GivenUp(cause) => {
+            HeldNcpEvent::GivenUp(cause) => {
                 self.ncps[at].failure = Some(*cause);
                 self.run_ncp(now, at, shared, |layer, run| {
-                    layer.negotiator.happen(Event::Close, &layer.options, run);
+                    layer.negotiator.handle_event(Event::Close, &layer.options, run);
                 });
-                self.close_without_ncps(now, shared);
+                self.close_if_no_active_ncp(now, shared);
             }
-            Held::Rejected => {
+            HeldNcpEvent::Rejected => {
                 self.run_ncp(now, at, shared, |layer, run| {
-                    layer.negotiator.happen(Event::FatalReject, &layer.options, run);
+                    layer
+                        .negotiator
+                        .handle_event(Event::FatalReject, &layer.options, run);
                 });
             }
-            Held::Packet(octets) => {
+            HeldNcpEvent::Packet(octets) => {
                 let packet = Packet::parse(octets).expect("it was parsed when it came");
                 if packet.code == code::CONFIGURE_REQUEST {
                     // Renegotiate as the automaton does in Opened, except that the Configure-Ack waits for a
@@ -422,11 +443,11 @@ impl Machine {
     }
 
     /// Resets the option state, and restarts the negotiation with a Down and an Up event.
-    fn restart_ncp(&mut self, now: Duration, at: usize, shared: &mut Shared) {
+    fn restart_ncp(&mut self, now: Duration, at: usize, shared: &mut LinkState) {
         let layer = &mut self.ncps[at];
         layer.options = NcpOptions::new(&layer.options.agreed(), shared.config.calling.as_ref());
         layer.failure = None;
-        layer.refused = Refused::default();
+        layer.refused = RefusedRequests::default();
         self.run_ncp(now, at, shared, |layer, run| {
             layer.negotiator.restart(&layer.options, run)
         });
@@ -436,11 +457,11 @@ impl Machine {
         &mut self,
         now: Duration,
         at: usize,
-        shared: &mut Shared,
-        act: impl FnOnce(&mut NcpLayer, &mut Run<'_>),
+        shared: &mut LinkState,
+        act: impl FnOnce(&mut NcpLayer, &mut NegotiationContext<'_>),
     ) {
         let config = shared.config.clone();
-        let mut run = Run {
+        let mut run = NegotiationContext {
             now,
             config: &config,
             peer_mru: self.options.peer().mru,
@@ -453,12 +474,12 @@ impl Machine {
             match effect {
                 Effect::Send(packet) => {
                     if packet.first() == Some(&code::CONFIGURE_REQUEST) {
-                        self.repeat_answer(shared);
+                        self.resend_auth_reply(shared);
                     }
                     shared.send_packet(now, ncp.protocol(), &packet);
                 }
                 Effect::Up => {
-                    self.ncps[at].refused.note_open(now);
+                    self.ncps[at].refused.start_expiry(now);
                     shared.outputs.push(Output::Up(ncp));
                     shared.data_seen = false;
                     shared.keepalive.start(now, &config, &mut shared.random);
@@ -473,14 +494,14 @@ impl Machine {
                     };
                     self.ncps[at].failure.get_or_insert(cause);
                     self.ncps[at].withheld = None;
-                    self.close_without_ncps(now, shared);
+                    self.close_if_no_active_ncp(now, shared);
                 }
             }
         }
     }
 
     /// Closes the link if no network protocol is open or being negotiated.
-    fn close_without_ncps(&mut self, now: Duration, shared: &mut Shared) {
+    fn close_if_no_active_ncp(&mut self, now: Duration, shared: &mut LinkState) {
         if self.ncps.iter().any(NcpLayer::is_active) {
             return;
         }

@@ -138,9 +138,9 @@ pub enum Counter {
 
 /// The queue of outputs. It is drained after each input, so it holds at most the outputs of one input.
 #[derive(Debug, Default)]
-pub(super) struct Outputs(VecDeque<Output>);
+pub(super) struct OutputQueue(VecDeque<Output>);
 
-impl Outputs {
+impl OutputQueue {
     pub(super) fn push(&mut self, output: Output) {
         self.0.push_back(output);
     }

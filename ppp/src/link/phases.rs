@@ -3,25 +3,25 @@
 
 use std::time::Duration;
 
-use super::commit_gate::{InFlight, Together};
-use super::encryption::Ccp;
+use super::commit_gate::{CommitDelay, PendingCommit};
+use super::encryption::CcpNegotiation;
 use super::network::NcpLayer;
-use super::{Counter, Output, Shared};
+use super::{Counter, LinkState, Output};
 use crate::auth::{Authenticator, Supplicant};
 use crate::automaton::{Event, State};
 use crate::disconnect_cause::{Cause, Direction};
 use crate::frame::Frame;
 use crate::iana::{code, protocol};
-use crate::lcp::options::{LcpOptions, Side};
+use crate::lcp::options::{LcpOptions, LcpParams};
 use crate::mppe::Status;
 use crate::ncp::Ncp;
-use crate::negotiator::{Effect, Negotiator, Run, Trouble};
+use crate::negotiator::{Effect, NegotiationContext, NegotiationError, Negotiator};
 use crate::packet::{HEADER, Packet};
 use crate::proxy::Proxy;
 
 /// The time limit for a graceful close, including the commit. After it, the link ends without notifying the
 /// peer.
-const CLOSE_LIMIT: Duration = Duration::from_secs(10);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The phases of a link. There is no Dead variant, because a dead link has no state machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub(super) enum Phase {
 
 /// An event that takes LCP out of Opened. It is held until the removal of the row is committed.
 #[derive(Debug)]
-pub(super) enum Leaving {
+pub(super) enum HeldLcpEvent {
     /// The peer's latest packet that takes LCP out of Opened.
     Packet(Vec<u8>),
     /// The peer sent a Protocol-Reject for LCP.
@@ -44,7 +44,7 @@ pub(super) enum Leaving {
 }
 
 #[derive(Debug)]
-pub(super) struct Machine {
+pub(super) struct PhaseMachine {
     pub(super) phase: Phase,
     pub(super) lcp: Negotiator,
     pub(super) options: LcpOptions,
@@ -57,11 +57,11 @@ pub(super) struct Machine {
     pub(super) judging: Option<u32>,
     pub(super) user: Vec<u8>,
     /// Present while MPPE is being negotiated. `ncps` stays empty during that time.
-    pub(super) ccp: Option<Ccp>,
+    pub(super) ccp: Option<CcpNegotiation>,
     pub(super) ncps: Vec<NcpLayer>,
-    pub(super) leaving: Option<Leaving>,
-    pub(super) in_flight: Option<InFlight>,
-    pub(super) together: Together,
+    pub(super) leaving: Option<HeldLcpEvent>,
+    pub(super) in_flight: Option<PendingCommit>,
+    pub(super) together: CommitDelay,
     pub(super) setup_deadline: Option<Duration>,
     close_deadline: Option<Duration>,
     /// Why the link is ending.
@@ -72,7 +72,7 @@ pub(super) struct Machine {
     peer_gave_up: bool,
 }
 
-impl Machine {
+impl PhaseMachine {
     fn new(phase: Phase, lcp: Negotiator, options: LcpOptions) -> Self {
         Self {
             phase,
@@ -87,7 +87,7 @@ impl Machine {
             ncps: Vec::new(),
             leaving: None,
             in_flight: None,
-            together: Together::No,
+            together: CommitDelay::No,
             setup_deadline: None,
             close_deadline: None,
             ending: None,
@@ -97,7 +97,7 @@ impl Machine {
     }
 
     /// Starts LCP negotiation, or skips it if the LAC's proxy LCP is acceptable.
-    pub(super) fn start(now: Duration, proxy: Option<&Proxy>, shared: &mut Shared) -> Self {
+    pub(super) fn start(now: Duration, proxy: Option<&Proxy>, shared: &mut LinkState) -> Self {
         let id = shared.random.octet();
         let random = shared.random.fork();
         let config = shared.config.clone();
@@ -126,12 +126,12 @@ impl Machine {
     }
 
     /// Rebuilds the state machine of an open link from its row.
-    pub(super) fn open(shared: &mut Shared) -> Self {
+    pub(super) fn from_row(shared: &mut LinkState) -> Self {
         let row = shared
             .row
             .as_ref()
             .expect("a link without a machine is open or dead");
-        let (ours, mut peer) = row.sides();
+        let (ours, mut peer) = row.lcp_params();
         let config = shared.config.clone();
         let mut auth = row.auth;
         if config.calling.is_some() {
@@ -143,7 +143,7 @@ impl Machine {
         machine.heard_lcp = true;
         machine.user.clone_from(&row.user);
         let answered = shared.answered.take().map(|answered| *answered);
-        machine.auth = auth.and_then(|method| Authenticator::open(method, answered));
+        machine.auth = auth.and_then(|method| Authenticator::for_open_link(method, answered));
         let open = row
             .ncps
             .iter()
@@ -158,18 +158,18 @@ impl Machine {
     }
 
     /// Returns whether the link is open, with no negotiation or commit in progress.
-    pub(super) fn is_at_rest(&self, shared: &Shared) -> bool {
+    pub(super) fn is_idle(&self, shared: &LinkState) -> bool {
         self.phase == Phase::Network
             && self.lcp.state() == State::Opened
             && self.leaving.is_none()
             && self.in_flight.is_none()
             && shared.row.is_some()
             && self.supplicant.as_ref().and_then(Supplicant::deadline).is_none()
-            && self.ncps.iter().all(NcpLayer::is_at_rest)
+            && self.ncps.iter().all(NcpLayer::is_idle)
     }
 
     /// Returns the local and the peer's LCP parameters, if LCP is open.
-    pub(super) fn agreed(&self) -> Option<(Side, Side)> {
+    pub(super) fn lcp_params(&self) -> Option<(LcpParams, LcpParams)> {
         self.lcp
             .answers_echoes()
             .then(|| (self.options.ours(), self.options.peer()))
@@ -185,13 +185,13 @@ impl Machine {
         let auth = self.auth.as_ref().and_then(Authenticator::deadline);
         let proof = self.supplicant.as_ref().and_then(Supplicant::deadline);
         own.into_iter()
-            .chain([auth, proof, self.ccp.as_ref().and_then(Ccp::deadline)])
+            .chain([auth, proof, self.ccp.as_ref().and_then(CcpNegotiation::deadline)])
             .flatten()
             .chain(self.ncps.iter().filter_map(NcpLayer::deadline))
             .min()
     }
 
-    pub(super) fn handle_timeout(&mut self, now: Duration, shared: &mut Shared) {
+    pub(super) fn handle_timeout(&mut self, now: Duration, shared: &mut LinkState) {
         let due = |deadline: Option<Duration>| deadline.is_some_and(|deadline| now >= deadline);
         if due(self.close_deadline) {
             return self.abandon(self.ending.unwrap_or(Cause::Administrative), shared);
@@ -201,17 +201,17 @@ impl Machine {
         }
         self.run_lcp(now, shared, |lcp, options, run| lcp.handle_timeout(options, run));
         self.auth_timeout(now, shared);
-        self.proof_timeout(now, shared);
+        self.client_auth_timeout(now, shared);
         self.ccp_timeout(now, shared);
         self.ncp_timeouts(now, shared);
     }
 
     /// Ends a link that did not open in time. If a row exists or a commit is pending, the link ends silently,
     /// because a Terminate-Request would have to wait for the row's removal.
-    fn setup_timed_out(&mut self, now: Duration, shared: &mut Shared) {
+    fn setup_timed_out(&mut self, now: Duration, shared: &mut LinkState) {
         self.setup_deadline = None;
         let cause = match self.phase {
-            Phase::Establish | Phase::Terminate => self.lcp_timeout(),
+            Phase::Establish | Phase::Terminate => self.lcp_timeout_cause(),
             Phase::Authenticate => Cause::AuthTimeout(self.options.auth()),
             Phase::Network => self
                 .ncps
@@ -225,7 +225,7 @@ impl Machine {
         }
     }
 
-    fn lcp_timeout(&self) -> Cause {
+    fn lcp_timeout_cause(&self) -> Cause {
         match (self.peer_gave_up, self.heard_lcp) {
             (true, _) => Cause::Terminated(Direction::Peer),
             (false, true) => Cause::LcpTimeout,
@@ -233,7 +233,7 @@ impl Machine {
         }
     }
 
-    pub(super) fn handle_frame(&mut self, now: Duration, frame: &Frame<'_>, shared: &mut Shared) {
+    pub(super) fn handle_frame(&mut self, now: Duration, frame: &Frame<'_>, shared: &mut LinkState) {
         if frame.protocol == protocol::LCP {
             return self.handle_lcp(now, frame.information, shared);
         }
@@ -245,7 +245,7 @@ impl Machine {
         }
         match (frame.protocol, Ncp::from_protocol(frame.protocol)) {
             (protocol::PAP | protocol::CHAP, _) if shared.config.calling.is_some() => {
-                self.handle_proof(now, frame, shared);
+                self.handle_client_auth(now, frame, shared);
             }
             (protocol::PAP | protocol::CHAP, _) => self.handle_auth(frame, shared),
             // Before the network phase, all other protocols are discarded, whether supported or not
@@ -258,7 +258,7 @@ impl Machine {
                 if self
                     .ccp
                     .as_mut()
-                    .is_some_and(|ccp| ccp.keep_early(ncp, frame.information)) => {}
+                    .is_some_and(|ccp| ccp.buffer_ncp_request(ncp, frame.information)) => {}
             (protocol::CCP, _) if shared.mppe_status() != Status::Off => {
                 self.handle_ccp(now, frame.information, shared);
             }
@@ -267,7 +267,7 @@ impl Machine {
     }
 
     /// Sends a Protocol-Reject (RFC 1661 §5.7), truncated to the peer's MRU.
-    fn reject_protocol(&self, now: Duration, frame: &Frame<'_>, shared: &mut Shared) {
+    fn reject_protocol(&self, now: Duration, frame: &Frame<'_>, shared: &mut LinkState) {
         shared.outputs.count(Counter::UnknownProtocol);
         if !shared.rejections.allow(now) {
             return shared.outputs.count(Counter::Discarded);
@@ -277,7 +277,7 @@ impl Machine {
         shared.send_lcp(code::PROTOCOL_REJECT, &data);
     }
 
-    fn handle_lcp(&mut self, now: Duration, octets: &[u8], shared: &mut Shared) {
+    fn handle_lcp(&mut self, now: Duration, octets: &[u8], shared: &mut LinkState) {
         let Ok(packet) = Packet::parse_control(octets) else {
             return shared.outputs.count(Counter::MalformedPacket);
         };
@@ -286,12 +286,12 @@ impl Machine {
             code::PROTOCOL_REJECT => return self.handle_protocol_reject(now, &packet, shared),
             code::IDENTIFICATION | code::TIME_REMAINING => return shared.outputs.count(Counter::Information),
             code::CODE_REJECT if packet.data.first() == Some(&code::ECHO_REQUEST) => {
-                shared.keepalive.refuse()
+                shared.keepalive.disable()
             }
             _ => {}
         }
-        if self.lcp.would_leave(&packet) {
-            return self.leave(Leaving::Packet(packet.encode()));
+        if self.lcp.would_leave_opened(&packet) {
+            return self.hold_lcp_event(HeldLcpEvent::Packet(packet.encode()));
         }
         self.peer_gave_up = packet.code == code::TERMINATE_REQUEST;
         self.feed_lcp(now, &packet, shared);
@@ -299,11 +299,13 @@ impl Machine {
 
     /// Holds an event that takes LCP out of Opened until the row is removed. A held local close is never
     /// replaced. A held termination by the peer is not replaced by a renegotiation (RFC 1661 §4.1, Stopping).
-    fn leave(&mut self, reason: Leaving) {
+    fn hold_lcp_event(&mut self, reason: HeldLcpEvent) {
         let stays = match &self.leaving {
             None => false,
-            Some(Leaving::Close) => true,
-            Some(before) => self.end_by(before).is_some() && self.end_by(&reason).is_none(),
+            Some(HeldLcpEvent::Close) => true,
+            Some(before) => {
+                self.termination_cause(before).is_some() && self.termination_cause(&reason).is_none()
+            }
         };
         if !stays {
             self.leaving = Some(reason);
@@ -311,30 +313,30 @@ impl Machine {
     }
 
     /// Returns the cause with which this event ends the link, or `None` if it starts a renegotiation.
-    pub(super) fn end_by(&self, leaving: &Leaving) -> Option<Cause> {
+    pub(super) fn termination_cause(&self, leaving: &HeldLcpEvent) -> Option<Cause> {
         match leaving {
-            Leaving::Packet(octets) => {
+            HeldLcpEvent::Packet(octets) => {
                 let terminates = octets.first() == Some(&code::TERMINATE_REQUEST);
                 terminates.then_some(Cause::Terminated(Direction::Peer))
             }
-            Leaving::Rejected => Some(Cause::NoLcp),
-            Leaving::Close => self.ending,
+            HeldLcpEvent::Rejected => Some(Cause::NoLcp),
+            HeldLcpEvent::Close => self.ending,
         }
     }
 
     /// Ends the link from our side.
-    pub(super) fn close(&mut self, now: Duration, cause: Cause, shared: &mut Shared) {
+    pub(super) fn close(&mut self, now: Duration, cause: Cause, shared: &mut LinkState) {
         if self.ending.is_some() || shared.finished {
             return;
         }
         self.ending = Some(cause);
         self.setup_deadline = None;
-        self.close_deadline = Some(now + CLOSE_LIMIT);
-        self.leaving = Some(Leaving::Close);
+        self.close_deadline = Some(now + CLOSE_TIMEOUT);
+        self.leaving = Some(HeldLcpEvent::Close);
     }
 
     /// Ends the link without notifying the peer.
-    pub(super) fn abandon(&mut self, cause: Cause, shared: &mut Shared) {
+    pub(super) fn abandon(&mut self, cause: Cause, shared: &mut LinkState) {
         for layer in &self.ncps {
             if layer.state() == State::Opened {
                 shared.outputs.push(Output::Down(layer.ncp()));
@@ -344,43 +346,48 @@ impl Machine {
     }
 
     /// Processes the held event, now that the row is removed and LCP may leave Opened.
-    pub(super) fn follow(&mut self, now: Duration, leaving: &Leaving, shared: &mut Shared) {
-        if self.lcp.state() == State::Opened && !matches!(leaving, Leaving::Close) {
+    pub(super) fn apply_held_lcp_event(
+        &mut self,
+        now: Duration,
+        leaving: &HeldLcpEvent,
+        shared: &mut LinkState,
+    ) {
+        if self.lcp.state() == State::Opened && !matches!(leaving, HeldLcpEvent::Close) {
             let config = shared.config.clone();
             self.options.reset(&config);
         }
-        self.ending = self.end_by(leaving).or(self.ending);
+        self.ending = self.termination_cause(leaving).or(self.ending);
         match leaving {
-            Leaving::Packet(octets) => {
+            HeldLcpEvent::Packet(octets) => {
                 let packet = Packet::parse(octets).expect("it was parsed when it came");
                 self.feed_lcp(now, &packet, shared);
             }
-            Leaving::Rejected => {
+            HeldLcpEvent::Rejected => {
                 self.run_lcp(now, shared, |lcp, options, run| {
-                    lcp.happen(Event::FatalReject, options, run)
+                    lcp.handle_event(Event::FatalReject, options, run)
                 });
             }
-            Leaving::Close => {
+            HeldLcpEvent::Close => {
                 self.phase = Phase::Terminate;
                 self.run_lcp(now, shared, |lcp, options, run| {
-                    lcp.happen(Event::Close, options, run)
+                    lcp.handle_event(Event::Close, options, run)
                 });
             }
         }
     }
 
-    fn feed_lcp(&mut self, now: Duration, packet: &Packet<'_>, shared: &mut Shared) {
+    fn feed_lcp(&mut self, now: Duration, packet: &Packet<'_>, shared: &mut LinkState) {
         let fed = self.run_lcp(now, shared, |lcp, options, run| {
             lcp.handle_packet(packet, options, run)
         });
         match fed {
             Ok(()) => {}
-            Err(Trouble::Discard) => shared.outputs.count(Counter::Discarded),
-            Err(Trouble::Fatal(cause)) => self.close(now, cause, shared),
+            Err(NegotiationError::Discard) => shared.outputs.count(Counter::Discarded),
+            Err(NegotiationError::Fatal(cause)) => self.close(now, cause, shared),
         }
     }
 
-    fn handle_protocol_reject(&mut self, now: Duration, packet: &Packet<'_>, shared: &mut Shared) {
+    fn handle_protocol_reject(&mut self, now: Duration, packet: &Packet<'_>, shared: &mut LinkState) {
         let Some((protocol, _)) = packet.data.split_first_chunk::<2>() else {
             return shared.outputs.count(Counter::MalformedPacket);
         };
@@ -391,7 +398,7 @@ impl Machine {
         let protocol = u16::from_be_bytes(*protocol);
         let auth = self.options.auth().filter(|method| method.protocol() == protocol);
         match (protocol, Ncp::from_protocol(protocol), auth) {
-            (protocol::LCP, _, _) => self.leave(Leaving::Rejected),
+            (protocol::LCP, _, _) => self.hold_lcp_event(HeldLcpEvent::Rejected),
             (protocol::CCP, _, _) => self.ccp_rejected(now, shared),
             (_, Some(ncp), _) => self.ncp_rejected(now, ncp, shared),
             (_, None, Some(method)) if self.phase == Phase::Authenticate => {
@@ -404,12 +411,12 @@ impl Machine {
     fn run_lcp<R>(
         &mut self,
         now: Duration,
-        shared: &mut Shared,
-        act: impl FnOnce(&mut Negotiator, &mut LcpOptions, &mut Run<'_>) -> R,
+        shared: &mut LinkState,
+        act: impl FnOnce(&mut Negotiator, &mut LcpOptions, &mut NegotiationContext<'_>) -> R,
     ) -> R {
         let config = shared.config.clone();
         let peer_mru = self.options.peer().mru;
-        let mut run = Run {
+        let mut run = NegotiationContext {
             now,
             config: &config,
             peer_mru,
@@ -423,7 +430,7 @@ impl Machine {
                 Effect::Down => self.lcp_down(now, shared),
                 Effect::Finished { timed_out } => {
                     let cause = if timed_out {
-                        self.lcp_timeout()
+                        self.lcp_timeout_cause()
                     } else {
                         Cause::NoLcp
                     };
@@ -435,7 +442,7 @@ impl Machine {
     }
 
     /// Resets authentication, CCP and the network protocols after LCP has left Opened.
-    fn lcp_down(&mut self, now: Duration, shared: &mut Shared) {
+    fn lcp_down(&mut self, now: Duration, shared: &mut LinkState) {
         self.take_ncps_down(now, shared);
         self.ccp = None;
         self.auth = None;

@@ -15,11 +15,11 @@ const REJECTION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A token bucket, stored as the time at which it is full again.
 #[derive(Debug, Default)]
-pub(super) struct Rejections {
+pub(super) struct RejectRateLimiter {
     full_at: Duration,
 }
 
-impl Rejections {
+impl RejectRateLimiter {
     /// Takes a token; false if there is none.
     pub(super) fn allow(&mut self, now: Duration) -> bool {
         let from = self.full_at.max(now);

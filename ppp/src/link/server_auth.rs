@@ -3,25 +3,25 @@
 
 use std::time::Duration;
 
-use super::phases::{Machine, Phase};
-use super::{Counter, Output, Shared};
-use crate::auth::{AuthRequest, Authenticator, Credential, Heard, Overdue, Verdict};
+use super::phases::{Phase, PhaseMachine};
+use super::{Counter, LinkState, Output};
+use crate::auth::{AuthPacketOutcome, AuthRequest, AuthTimeoutAction, Authenticator, Credential, Verdict};
 use crate::disconnect_cause::Cause;
 use crate::frame::Frame;
 use crate::ncp::NcpConfig;
 use crate::packet::Packet;
 use crate::proxy::Proxy;
 
-impl Machine {
+impl PhaseMachine {
     /// Starts authentication after LCP has opened. If no method was negotiated, the application gets a
     /// request without a name or credential.
-    pub(super) fn authenticate(&mut self, now: Duration, shared: &mut Shared) {
+    pub(super) fn authenticate(&mut self, now: Duration, shared: &mut LinkState) {
         self.phase = Phase::Authenticate;
         if shared.config.calling.is_some() {
-            return self.prove(now, shared);
+            return self.start_client_auth(now, shared);
         }
         let Some(method) = self.options.auth() else {
-            return self.submit_unproven(Vec::new(), shared);
+            return self.submit_without_credential(Vec::new(), shared);
         };
         let config = shared.config.clone();
         let (authenticator, challenge) = Authenticator::start(method, now, &config, &mut shared.random);
@@ -33,13 +33,13 @@ impl Machine {
 
     /// Starts authentication after proxy LCP was accepted. Uses the LAC's proxy authentication if it is
     /// complete.
-    pub(super) fn authenticate_by_proxy(&mut self, now: Duration, proxy: &Proxy, shared: &mut Shared) {
+    pub(super) fn authenticate_by_proxy(&mut self, now: Duration, proxy: &Proxy, shared: &mut LinkState) {
         let method = self.options.auth();
         match method.and_then(|method| proxy.authentication(method).map(|heard| (method, heard))) {
             Some((method, (id, request))) => {
                 self.phase = Phase::Authenticate;
                 self.auth = Some(Authenticator::proxied(method, id));
-                self.submit(Box::new(request), shared);
+                self.submit_auth_request(Box::new(request), shared);
             }
             None => {
                 if proxy.authen_type.is_some() {
@@ -51,19 +51,19 @@ impl Machine {
     }
 
     /// Asks the application to authorize a peer that presents no credential.
-    pub(super) fn submit_unproven(&mut self, name: Vec<u8>, shared: &mut Shared) {
+    pub(super) fn submit_without_credential(&mut self, name: Vec<u8>, shared: &mut LinkState) {
         let credential = Credential::None;
-        self.submit(Box::new(AuthRequest { name, credential }), shared);
+        self.submit_auth_request(Box::new(AuthRequest { name, credential }), shared);
     }
 
-    fn submit(&mut self, request: Box<AuthRequest>, shared: &mut Shared) {
+    fn submit_auth_request(&mut self, request: Box<AuthRequest>, shared: &mut LinkState) {
         let serial = shared.next_serial();
         self.judging = Some(serial);
         self.user.clone_from(&request.name);
         shared.outputs.push(Output::Authenticate { serial, request });
     }
 
-    pub(super) fn handle_auth(&mut self, frame: &Frame<'_>, shared: &mut Shared) {
+    pub(super) fn handle_auth(&mut self, frame: &Frame<'_>, shared: &mut LinkState) {
         let Ok(packet) = Packet::parse(frame.information) else {
             return shared.outputs.count(Counter::MalformedPacket);
         };
@@ -75,13 +75,13 @@ impl Machine {
             return shared.outputs.count(Counter::WrongPhase);
         };
         match auth.handle_packet(&packet) {
-            Heard::Request(request) => self.submit(request, shared),
-            Heard::Repeat(reply) => {
+            AuthPacketOutcome::Request(request) => self.submit_auth_request(request, shared),
+            AuthPacketOutcome::Repeat(reply) => {
                 shared.outputs.count(Counter::AuthRepeated);
                 shared.outputs.send(frame.protocol, &reply);
             }
-            Heard::Pending => shared.outputs.count(Counter::AuthRepeated),
-            Heard::Nothing => shared.outputs.count(Counter::Discarded),
+            AuthPacketOutcome::Pending => shared.outputs.count(Counter::AuthRepeated),
+            AuthPacketOutcome::Nothing => shared.outputs.count(Counter::Discarded),
         }
     }
 
@@ -94,7 +94,7 @@ impl Machine {
         now: Duration,
         serial: u32,
         verdict: &Verdict,
-        shared: &mut Shared,
+        shared: &mut LinkState,
     ) {
         if !self.awaits_verdict(serial) {
             return;
@@ -123,15 +123,15 @@ impl Machine {
         }
     }
 
-    pub(super) fn auth_timeout(&mut self, now: Duration, shared: &mut Shared) {
+    pub(super) fn auth_timeout(&mut self, now: Duration, shared: &mut LinkState) {
         let Some(auth) = &mut self.auth else {
             return;
         };
         let method = auth.method();
         match auth.handle_timeout(now, &shared.config) {
-            Overdue::Send(challenge) => shared.outputs.send(method.protocol(), &challenge),
-            Overdue::Wait => {}
-            Overdue::GiveUp => self.close(now, Cause::AuthTimeout(Some(method)), shared),
+            AuthTimeoutAction::Send(challenge) => shared.outputs.send(method.protocol(), &challenge),
+            AuthTimeoutAction::Wait => {}
+            AuthTimeoutAction::GiveUp => self.close(now, Cause::AuthTimeout(Some(method)), shared),
         }
     }
 }

@@ -15,15 +15,15 @@ fn config(method: AuthMethod) -> LinkConfig {
 }
 
 /// Returns a link in the authentication phase, and its outputs on entering that phase.
-fn authenticating(method: AuthMethod) -> (Bench, Vec<Said>) {
-    let (mut bench, said) = Bench::start(config(method));
+fn authenticating(method: AuthMethod) -> (LinkFixture, Vec<LinkOutput>) {
+    let (mut bench, said) = LinkFixture::start(config(method));
     let said = bench.open_lcp(&said);
     (bench, said)
 }
 
-fn challenge_in(said: &[Said]) -> (u8, [u8; 16]) {
+fn challenge_in(said: &[LinkOutput]) -> (u8, [u8; 16]) {
     match said {
-        [Said::Packet(CHAP, 1, id, data)] => {
+        [LinkOutput::Packet(CHAP, 1, id, data)] => {
             assert_eq!((data[0], &data[17..]), (16, &b"lns"[..]));
             (*id, data[1..17].try_into().unwrap())
         }
@@ -51,11 +51,11 @@ fn ms_chap_response(challenge: &[u8; 16]) -> Vec<u8> {
 }
 
 #[test]
-fn pap_accepts_and_goes_on_to_ipcp() {
+fn pap_success_starts_ipcp() {
     let (mut bench, said) = authenticating(AuthMethod::Pap);
     assert_eq!(said, []);
     let said = bench.input(PAP, 1, 4, b"\x04user\x06secret");
-    let [Said::Authenticate(serial, request)] = &said[..] else {
+    let [LinkOutput::Authenticate(serial, request)] = &said[..] else {
         panic!("{said:?}")
     };
     assert_eq!(request.name, b"user");
@@ -71,14 +71,14 @@ fn pap_accepts_and_goes_on_to_ipcp() {
     };
     let said = bench.verdict(*serial, verdict);
     assert_eq!(said[0], packet(PAP, 2, 4, b"\x02hi"));
-    assert_eq!(request_in(&said, IPCP).1, [3, 6, 10, 0, 0, 1]);
+    assert_eq!(last_request(&said, IPCP).1, [3, 6, 10, 0, 0, 1]);
 }
 
 #[test]
-fn s_127_a_pap_request_repeated_while_it_is_judged_is_not_judged_twice() {
+fn s_127_retransmitted_pap_request_is_verified_only_once() {
     let (mut bench, _) = authenticating(AuthMethod::Pap);
     let said = bench.input(PAP, 1, 4, b"\x04user\x06secret");
-    let [Said::Authenticate(serial, _)] = said[..] else {
+    let [LinkOutput::Authenticate(serial, _)] = said[..] else {
         panic!("{said:?}")
     };
     assert_eq!(bench.input(PAP, 1, 4, b"\x04user\x06secret"), []);
@@ -98,21 +98,24 @@ fn s_127_a_pap_request_repeated_while_it_is_judged_is_not_judged_twice() {
 fn a_pap_nak_ends_the_link() {
     let (mut bench, _) = authenticating(AuthMethod::Pap);
     let said = bench.input(PAP, 1, 4, b"\x04user\x05wrong");
-    let [Said::Authenticate(serial, _)] = said[..] else {
+    let [LinkOutput::Authenticate(serial, _)] = said[..] else {
         panic!("{said:?}")
     };
     let said = bench.verdict(serial, reject(b"no"));
     assert_eq!(said[0], packet(PAP, 3, 4, b"\x02no"));
-    let [_, Said::Packet(LCP, TERMINATE, id, _)] = said[..] else {
+    let [_, LinkOutput::Packet(LCP, TERMINATE, id, _)] = said[..] else {
         panic!("{said:?}")
     };
     let cause = Cause::AuthFailed(Some(AuthMethod::Pap));
-    assert_eq!(bench.input(LCP, TERMINATE_ACK, id, &[]), [Said::Finished(cause)]);
+    assert_eq!(
+        bench.input(LCP, TERMINATE_ACK, id, &[]),
+        [LinkOutput::Finished(cause)]
+    );
     assert_eq!((cause.code(), cause.protocol()), (16, PAP));
 }
 
 #[test]
-fn chap_repeats_the_same_challenge_until_the_peer_has_had_its_time() {
+fn chap_retransmits_the_same_challenge_until_the_timeout() {
     let (mut bench, said) = authenticating(AuthMethod::ChapMd5);
     let challenge = challenge_in(&said);
     for repeat in 1..10 {
@@ -120,22 +123,24 @@ fn chap_repeats_the_same_challenge_until_the_peer_has_had_its_time() {
         assert_eq!((challenge_in(&said), bench.now), (challenge, seconds(3 * repeat)));
     }
     let said = bench.next_timer();
-    assert!(matches!(said[..], [Said::Packet(LCP, TERMINATE, ..)]));
+    assert!(matches!(said[..], [LinkOutput::Packet(LCP, TERMINATE, ..)]));
     let said = bench.run_until(seconds(40));
     assert_eq!(
         said.last(),
-        Some(&Said::Finished(Cause::AuthTimeout(Some(AuthMethod::ChapMd5))))
+        Some(&LinkOutput::Finished(Cause::AuthTimeout(Some(
+            AuthMethod::ChapMd5
+        ))))
     );
 }
 
 #[test]
-fn s_128_a_response_to_another_challenge_is_dropped_and_a_repeat_gets_the_same_answer() {
+fn s_128_wrong_response_id_is_dropped_and_duplicate_gets_same_reply() {
     let (mut bench, said) = authenticating(AuthMethod::ChapMd5);
     let (id, challenge) = challenge_in(&said);
     let response = md5_response(id, b"secret", &challenge);
     assert_eq!(bench.input(CHAP, 2, id.wrapping_sub(1), &response), []);
     let said = bench.input(CHAP, 2, id, &response);
-    let [Said::Authenticate(serial, request)] = &said[..] else {
+    let [LinkOutput::Authenticate(serial, request)] = &said[..] else {
         panic!("{said:?}")
     };
     assert!(matches!(&request.credential, Credential::ChapMd5 { id: with, .. } if *with == id));
@@ -149,11 +154,11 @@ fn s_128_a_response_to_another_challenge_is_dropped_and_a_repeat_gets_the_same_a
 
 /// Completes CHAP, and returns the link's outputs after the Response. The peer has not received the Success
 /// yet.
-fn success_is_lost() -> (Bench, Vec<Said>) {
+fn link_after_chap_success() -> (LinkFixture, Vec<LinkOutput>) {
     let (mut bench, said) = authenticating(AuthMethod::ChapMd5);
     let (id, challenge) = challenge_in(&said);
     let said = bench.input(CHAP, 2, id, &md5_response(id, b"secret", &challenge));
-    let [Said::Authenticate(serial, _)] = said[..] else {
+    let [LinkOutput::Authenticate(serial, _)] = said[..] else {
         panic!("{said:?}")
     };
     let said = bench.verdict(serial, accept());
@@ -161,11 +166,14 @@ fn success_is_lost() -> (Bench, Vec<Said>) {
 }
 
 #[test]
-fn the_answer_precedes_each_network_request_until_the_peer_is_in_the_network_phase() {
-    let (mut bench, said) = success_is_lost();
+fn auth_reply_is_resent_with_ncp_requests_until_the_peer_starts_an_ncp() {
+    let (mut bench, said) = link_after_chap_success();
     assert!(matches!(
         said[..],
-        [Said::Packet(CHAP, 3, ..), Said::Packet(IPCP, REQUEST, ..)]
+        [
+            LinkOutput::Packet(CHAP, 3, ..),
+            LinkOutput::Packet(IPCP, REQUEST, ..)
+        ]
     ));
     for _ in 0..3 {
         assert_eq!(bench.next_timer(), said);
@@ -176,26 +184,26 @@ fn the_answer_precedes_each_network_request_until_the_peer_is_in_the_network_pha
 }
 
 #[test]
-fn without_authentication_there_is_no_answer_to_repeat() {
-    let (mut bench, id, options) = Bench::in_network(open_door());
+fn no_auth_reply_is_resent_on_a_link_without_authentication() {
+    let (mut bench, id, options) = LinkFixture::in_network(config_without_auth());
     assert_eq!(bench.next_timer(), [packet(IPCP, REQUEST, id, &options)]);
 }
 
 /// Brings a link from the network phase to open.
-fn open(bench: &mut Bench, said: &[Said]) {
-    let (id, options) = request_in(said, IPCP);
+fn open(bench: &mut LinkFixture, said: &[LinkOutput]) {
+    let (id, options) = last_request(said, IPCP);
     bench.input(IPCP, ACK, id, &options);
     let said = bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
-    let [Said::Open(serial, _)] = said[..] else {
+    let [LinkOutput::Open(serial, _)] = said[..] else {
         panic!("{said:?}")
     };
-    bench.accepted(serial);
+    bench.accept_commit(serial);
 }
 
 #[test]
 fn s_128_a_response_repeated_on_an_open_link_gets_the_same_answer() {
-    let (mut bench, said) = success_is_lost();
-    let [Said::Packet(CHAP, 3, id, _), ..] = said[..] else {
+    let (mut bench, said) = link_after_chap_success();
+    let [LinkOutput::Packet(CHAP, 3, id, _), ..] = said[..] else {
         panic!("{said:?}")
     };
     open(&mut bench, &said);
@@ -205,27 +213,27 @@ fn s_128_a_response_repeated_on_an_open_link_gets_the_same_answer() {
     }
     // A restored link no longer has the identifier.
     let row = bench.link.row().unwrap().clone();
-    let mut reborn = Bench::resume(config(AuthMethod::ChapMd5), &row, seconds(1), 5);
+    let mut reborn = LinkFixture::resume(config(AuthMethod::ChapMd5), &row, seconds(1), 5);
     assert_eq!(reborn.input(CHAP, 2, id, &[16; 21]), []);
     assert_eq!(reborn.counts, [Counter::WrongPhase]);
     // LCP renegotiation discards the old reply.
     let said = bench.input(LCP, REQUEST, 1, &PEER_OPTIONS);
-    let said = bench.accepted(leave_in(&said));
-    let (request, options) = request_in(&said, LCP);
+    let said = bench.accept_commit(expect_leave_commit(&said));
+    let (request, options) = last_request(&said, LCP);
     assert!(matches!(
         bench.input(LCP, ACK, request, &options)[..],
-        [Said::Packet(CHAP, 1, ..)]
+        [LinkOutput::Packet(CHAP, 1, ..)]
     ));
     assert_eq!(bench.input(CHAP, 2, id, &[16; 21]), []);
 }
 
 #[test]
-fn s_128_ms_chap_v2_repeats_its_proof_on_an_open_link() {
+fn s_128_ms_chap_v2_success_is_resent_on_an_open_link() {
     let (mut bench, said) = authenticating(AuthMethod::MsChapV2);
     let (id, challenge) = challenge_in(&said);
     let response = ms_chap_response(&challenge);
     let said = bench.input(CHAP, 2, id, &response);
-    let [Said::Authenticate(serial, request)] = &said[..] else {
+    let [LinkOutput::Authenticate(serial, request)] = &said[..] else {
         panic!("{said:?}")
     };
     let accepted = request.verify(&Secret::new(*b"clientPass")).unwrap();
@@ -241,16 +249,16 @@ fn s_128_ms_chap_v2_repeats_its_proof_on_an_open_link() {
 }
 
 #[test]
-fn a_pap_request_repeated_on_an_open_link_is_acknowledged_after_a_rebirth_too() {
+fn duplicate_pap_request_on_an_open_or_restored_link_is_acknowledged() {
     let (mut bench, _) = authenticating(AuthMethod::Pap);
     let said = bench.input(PAP, 1, 4, b"\x04user\x06secret");
-    let [Said::Authenticate(serial, _)] = said[..] else {
+    let [LinkOutput::Authenticate(serial, _)] = said[..] else {
         panic!("{said:?}")
     };
     let said = bench.verdict(serial, accept());
     open(&mut bench, &said);
     let row = bench.link.row().unwrap().clone();
-    let reborn = Bench::resume(config(AuthMethod::Pap), &row, seconds(1), 5);
+    let reborn = LinkFixture::resume(config(AuthMethod::Pap), &row, seconds(1), 5);
     for mut bench in [bench, reborn] {
         let ack = packet(PAP, 2, 9, b"\0");
         assert_eq!(bench.input(PAP, 1, 9, b"\x04user\x06secret"), [ack]);
@@ -259,9 +267,9 @@ fn a_pap_request_repeated_on_an_open_link_is_acknowledged_after_a_rebirth_too() 
 }
 
 #[test]
-fn our_own_challenge_come_back_is_dropped() {
+fn looped_back_challenge_is_dropped() {
     let (mut bench, said) = authenticating(AuthMethod::ChapMd5);
-    let [Said::Packet(CHAP, 1, id, data)] = &said[..] else {
+    let [LinkOutput::Packet(CHAP, 1, id, data)] = &said[..] else {
         panic!("{said:?}")
     };
     assert_eq!(bench.input(CHAP, 1, *id, data), []);
@@ -269,11 +277,11 @@ fn our_own_challenge_come_back_is_dropped() {
 }
 
 #[test]
-fn ms_chap_v2_proves_both_sides() {
+fn ms_chap_v2_authenticates_both_sides() {
     let (mut bench, said) = authenticating(AuthMethod::MsChapV2);
     let (id, challenge) = challenge_in(&said);
     let said = bench.input(CHAP, 2, id, &ms_chap_response(&challenge));
-    let [Said::Authenticate(serial, request)] = &said[..] else {
+    let [LinkOutput::Authenticate(serial, request)] = &said[..] else {
         panic!("{said:?}")
     };
     assert!(request.verify(&Secret::new(*b"other")).is_none());
@@ -298,11 +306,11 @@ fn ms_chap_v2_fails_without_a_retry() {
     let (mut bench, said) = authenticating(AuthMethod::MsChapV2);
     let (id, challenge) = challenge_in(&said);
     let said = bench.input(CHAP, 2, id, &ms_chap_response(&challenge));
-    let [Said::Authenticate(serial, _)] = said[..] else {
+    let [LinkOutput::Authenticate(serial, _)] = said[..] else {
         panic!("{said:?}")
     };
     let said = bench.verdict(serial, reject(b"no"));
-    let Said::Packet(CHAP, 4, _, message) = &said[0] else {
+    let LinkOutput::Packet(CHAP, 4, _, message) = &said[0] else {
         panic!("{said:?}")
     };
     let text = String::from_utf8(message.clone()).unwrap();
@@ -310,57 +318,60 @@ fn ms_chap_v2_fails_without_a_retry() {
         text.starts_with("E=691 R=0 C=") && text.ends_with(" V=3 M=no") && text.len() == 53,
         "{text}"
     );
-    assert!(matches!(said[1], Said::Packet(LCP, TERMINATE, ..)));
+    assert!(matches!(said[1], LinkOutput::Packet(LCP, TERMINATE, ..)));
 }
 
 #[test]
-fn ms_chap_v2_accepted_without_our_proof_is_a_failure() {
+fn ms_chap_v2_accept_without_authenticator_response_fails() {
     let (mut bench, said) = authenticating(AuthMethod::MsChapV2);
     let (id, challenge) = challenge_in(&said);
     let said = bench.input(CHAP, 2, id, &ms_chap_response(&challenge));
-    let [Said::Authenticate(serial, _)] = said[..] else {
+    let [LinkOutput::Authenticate(serial, _)] = said[..] else {
         panic!("{said:?}")
     };
     let said = bench.verdict(serial, accept());
     assert!(matches!(
         said[..],
-        [Said::Packet(CHAP, 4, ..), Said::Packet(LCP, TERMINATE, ..)]
+        [
+            LinkOutput::Packet(CHAP, 4, ..),
+            LinkOutput::Packet(LCP, TERMINATE, ..)
+        ]
     ));
 }
 
 #[test]
-fn s_129_a_name_is_handed_on_as_it_came() {
+fn s_129_user_name_is_passed_to_the_application_unchanged() {
     let (mut bench, said) = authenticating(AuthMethod::ChapMd5);
     let (id, _) = challenge_in(&said);
     let name = [&[0, 0xff, 0xfe][..], &[b'n'; 252]].concat();
     let said = bench.input(CHAP, 2, id, &[&[16][..], &[0; 16], &name].concat());
-    assert!(matches!(&said[..], [Said::Authenticate(_, request)] if request.name == name));
+    assert!(matches!(&said[..], [LinkOutput::Authenticate(_, request)] if request.name == name));
 }
 
 #[test]
-fn a_verdict_on_an_authentication_that_was_abandoned_is_ignored() {
+fn result_of_an_abandoned_authentication_is_ignored() {
     let (mut bench, _) = authenticating(AuthMethod::Pap);
     let said = bench.input(PAP, 1, 4, b"\x04user\x06secret");
-    let [Said::Authenticate(old, _)] = said[..] else {
+    let [LinkOutput::Authenticate(old, _)] = said[..] else {
         panic!("{said:?}")
     };
     // The peer renegotiates LCP and sends a different user name.
     let said = bench.input(LCP, REQUEST, 2, &PEER_OPTIONS);
-    let (id, options) = request_in(&said, LCP);
+    let (id, options) = last_request(&said, LCP);
     bench.input(LCP, ACK, id, &options);
     let said = bench.input(PAP, 1, 4, b"\x05other\x05wrong");
-    let [Said::Authenticate(new, _)] = said[..] else {
+    let [LinkOutput::Authenticate(new, _)] = said[..] else {
         panic!("{said:?}")
     };
     assert_eq!(bench.verdict(old, accept()), []);
     assert!(matches!(
         bench.verdict(new, reject(b""))[..],
-        [Said::Packet(PAP, 3, ..), ..]
+        [LinkOutput::Packet(PAP, 3, ..), ..]
     ));
 }
 
 #[test]
-fn protocols_that_were_not_agreed_on_are_not_heard() {
+fn auth_protocol_that_was_not_negotiated_is_dropped() {
     let (mut bench, _) = authenticating(AuthMethod::Pap);
     assert_eq!(bench.input(CHAP, 2, 1, &[16; 20]), []);
     assert_eq!(bench.counts, [Counter::WrongPhase]);
@@ -368,9 +379,9 @@ fn protocols_that_were_not_agreed_on_are_not_heard() {
 
 #[test]
 fn without_a_network_protocol_the_link_ends() {
-    let (mut bench, said) = Bench::start(open_door());
+    let (mut bench, said) = LinkFixture::start(config_without_auth());
     let said = bench.open_lcp(&said);
-    let [Said::Authenticate(serial, ref request)] = said[..] else {
+    let [LinkOutput::Authenticate(serial, ref request)] = said[..] else {
         panic!("{said:?}")
     };
     assert_eq!(request.credential, Credential::None);
@@ -381,11 +392,11 @@ fn without_a_network_protocol_the_link_ends() {
         ms_chap_success: None,
     };
     let said = bench.verdict(serial, nothing);
-    let [Said::Packet(LCP, TERMINATE, id, _)] = said[..] else {
+    let [LinkOutput::Packet(LCP, TERMINATE, id, _)] = said[..] else {
         panic!("{said:?}")
     };
     assert_eq!(
         bench.input(LCP, TERMINATE_ACK, id, &[]),
-        [Said::Finished(Cause::NoNcp(None))]
+        [LinkOutput::Finished(Cause::NoNcp(None))]
     );
 }

@@ -14,7 +14,7 @@ use crate::fixture::{LOCAL, PEER, PEER_ID, encode, ipv6cp_config, seconds};
 const METHODS: [AuthMethod; 3] = [AuthMethod::Pap, AuthMethod::ChapMd5, AuthMethod::MsChapV2];
 
 /// One link, with the state that its application keeps.
-struct End {
+struct Endpoint {
     link: Link,
     row: Option<OpenLink>,
     finished: Option<Cause>,
@@ -26,7 +26,7 @@ struct End {
     opened: usize,
 }
 
-impl End {
+impl Endpoint {
     fn new(link: Link, grant: Verdict) -> Self {
         Self {
             link,
@@ -40,7 +40,7 @@ impl End {
     }
 
     /// Handles the link's outputs, and returns the frames to send.
-    fn serve(&mut self, now: Duration) -> Vec<Vec<u8>> {
+    fn handle_outputs(&mut self, now: Duration) -> Vec<Vec<u8>> {
         let mut frames = Vec::new();
         while let Some(output) = self.link.poll_output() {
             match output {
@@ -90,10 +90,10 @@ impl End {
 }
 
 /// A client link and a server link, with optional frame loss between them.
-struct World {
+struct LinkPair {
     now: Duration,
-    caller: End,
-    server: End,
+    caller: Endpoint,
+    server: Endpoint,
     lose: Box<dyn FnMut() -> bool>,
 }
 
@@ -109,7 +109,7 @@ fn caller_config(password: &str, address: Option<Ipv4Addr>) -> Arc<LinkConfig> {
     })
 }
 
-fn granted(ipcp: IpcpConfig, ipv6cp: Ipv6cpConfig) -> Verdict {
+fn accept_verdict(ipcp: IpcpConfig, ipv6cp: Ipv6cpConfig) -> Verdict {
     Verdict::Accept {
         ipcp: Some(ipcp),
         ipv6cp: Some(ipv6cp),
@@ -119,7 +119,7 @@ fn granted(ipcp: IpcpConfig, ipv6cp: Ipv6cpConfig) -> Verdict {
 }
 
 /// Returns the client's network configuration, which accepts any assigned address.
-fn wishes() -> Verdict {
+fn client_verdict() -> Verdict {
     let none = Ipv4Addr::UNSPECIFIED;
     let ipcp = IpcpConfig {
         local: none,
@@ -131,19 +131,19 @@ fn wishes() -> Verdict {
         peer: [9; 8],
         fixed: false,
     };
-    granted(ipcp, ipv6cp)
+    accept_verdict(ipcp, ipv6cp)
 }
 
-fn gives() -> Verdict {
+fn server_verdict() -> Verdict {
     let ipcp = IpcpConfig {
         local: LOCAL,
         peer: PEER,
         dns: [None; 2],
     };
-    granted(ipcp, ipv6cp_config())
+    accept_verdict(ipcp, ipv6cp_config())
 }
 
-impl World {
+impl LinkPair {
     fn new(auth: &[AuthMethod], caller: Arc<LinkConfig>) -> Self {
         let server = Arc::new(LinkConfig {
             auth: auth.to_vec(),
@@ -152,18 +152,21 @@ impl World {
         let server = Link::start(Duration::ZERO, server, None, 1);
         Self {
             now: Duration::ZERO,
-            caller: End::new(Link::start(Duration::ZERO, caller, None, 2), wishes()),
-            server: End {
+            caller: Endpoint::new(Link::start(Duration::ZERO, caller, None, 2), client_verdict()),
+            server: Endpoint {
                 password: (!auth.is_empty()).then_some("open sesame"),
-                ..End::new(server, gives())
+                ..Endpoint::new(server, server_verdict())
             },
             lose: Box::new(|| false),
         }
     }
 
-    fn settle(&mut self) {
+    fn run_until_idle(&mut self) {
         loop {
-            let (up, down) = (self.caller.serve(self.now), self.server.serve(self.now));
+            let (up, down) = (
+                self.caller.handle_outputs(self.now),
+                self.server.handle_outputs(self.now),
+            );
             if up.is_empty() && down.is_empty() {
                 return;
             }
@@ -178,7 +181,7 @@ impl World {
 
     fn run_for(&mut self, time: Duration) {
         let end = self.now + time;
-        self.settle();
+        self.run_until_idle();
         while let Some(next) = self
             .caller
             .link
@@ -191,7 +194,7 @@ impl World {
             self.now = self.now.max(next);
             self.caller.link.handle_timeout(self.now);
             self.server.link.handle_timeout(self.now);
-            self.settle();
+            self.run_until_idle();
         }
         self.now = end;
     }
@@ -211,9 +214,9 @@ impl World {
 }
 
 #[test]
-fn it_dials_in_by_every_method_and_stays() {
+fn client_connects_with_every_auth_method_and_stays_up() {
     for methods in [&METHODS[..1], &METHODS[1..2], &METHODS[2..], &[]] {
-        let mut world = World::new(methods, caller_config("open sesame", None));
+        let mut world = LinkPair::new(methods, caller_config("open sesame", None));
         world.run_for(seconds(600));
         world.assert_up();
         assert_eq!(
@@ -225,9 +228,9 @@ fn it_dials_in_by_every_method_and_stays() {
 }
 
 #[test]
-fn a_lossy_line_is_survived() {
+fn client_connects_despite_frame_loss() {
     for seed in 1..60_u64 {
-        let mut world = World::new(&METHODS[1..2], caller_config("open sesame", None));
+        let mut world = LinkPair::new(&METHODS[1..2], caller_config("open sesame", None));
         let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         world.lose = Box::new(move || {
             state ^= state << 13;
@@ -245,9 +248,9 @@ fn a_lossy_line_is_survived() {
 }
 
 #[test]
-fn s_211_who_is_refused_hears_why() {
+fn s_211_rejected_client_reports_the_server_message() {
     for method in METHODS {
-        let mut world = World::new(&[method], caller_config("guessed", None));
+        let mut world = LinkPair::new(&[method], caller_config("guessed", None));
         world.run_for(seconds(30));
         let refused = world.caller.refused.as_deref().unwrap_or_default();
         assert!(refused.ends_with(b"no such line"), "{method:?}: {refused:?}");
@@ -259,8 +262,8 @@ fn s_211_who_is_refused_hears_why() {
 }
 
 #[test]
-fn s_209_a_server_may_ask_again_at_any_time() {
-    let mut world = World::new(&METHODS[1..2], caller_config("open sesame", None));
+fn s_209_client_answers_a_new_challenge_on_an_open_link() {
+    let mut world = LinkPair::new(&METHODS[1..2], caller_config("open sesame", None));
     world.run_for(seconds(30));
     world.assert_up();
     // Inject a CHAP challenge on the open link.
@@ -269,7 +272,7 @@ fn s_209_a_server_may_ask_again_at_any_time() {
         .caller
         .link
         .handle_input(world.now, &encode(0xc223, 1, 77, &challenge));
-    let answers = world.caller.serve(world.now);
+    let answers = world.caller.handle_outputs(world.now);
     let answer = holdfast_ppp::frame::Frame::parse(&answers[0]).expect("whole");
     assert_eq!(
         (answer.protocol, answer.information[..2].to_vec()),
@@ -285,8 +288,8 @@ fn s_209_a_server_may_ask_again_at_any_time() {
 }
 
 #[test]
-fn s_210_another_address_is_taken_when_the_server_negotiates_anew() {
-    let mut world = World::new(&[], caller_config("", None));
+fn s_210_client_accepts_a_new_address_when_the_server_renegotiates() {
+    let mut world = LinkPair::new(&[], caller_config("", None));
     world.run_for(seconds(30));
     let row = world.caller.row.clone().expect("open");
     // The client is restored after a crash, and the server assigns it a new address.
@@ -302,9 +305,9 @@ fn s_210_another_address_is_taken_when_the_server_negotiates_anew() {
         peer: other,
         dns: [None; 2],
     };
-    world.server = End::new(
+    world.server = Endpoint::new(
         Link::start(world.now, server, None, 7),
-        granted(grant, ipv6cp_config()),
+        accept_verdict(grant, ipv6cp_config()),
     );
     world.run_for(seconds(30));
     let row = world.caller.row.expect("open again");
@@ -313,11 +316,11 @@ fn s_210_another_address_is_taken_when_the_server_negotiates_anew() {
 }
 
 #[test]
-fn an_address_that_must_be_is_asked_for_and_no_other_taken() {
-    let mut world = World::new(&[], caller_config("", Some(PEER)));
+fn client_with_a_fixed_address_accepts_no_other() {
+    let mut world = LinkPair::new(&[], caller_config("", Some(PEER)));
     world.run_for(seconds(30));
     world.assert_up();
-    let mut world = World::new(&[], caller_config("", Some(LOCAL)));
+    let mut world = LinkPair::new(&[], caller_config("", Some(LOCAL)));
     world.run_for(seconds(30));
     let row = world.caller.row.expect("IPv6 is there");
     assert!(row.ncps.iter().all(|open| open.ncp() == Ncp::Ipv6cp));

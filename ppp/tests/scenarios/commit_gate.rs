@@ -5,8 +5,8 @@ use holdfast_ppp::{Cause, Counter, Direction, Ncp, NcpConfig};
 use crate::fixture::*;
 
 #[test]
-fn the_row_names_all_that_was_agreed() {
-    let (_, row) = Bench::open(open_door());
+fn row_contains_the_negotiated_parameters() {
+    let (_, row) = LinkFixture::open(config_without_auth());
     assert_eq!(
         (row.peer_magic, row.peer_mru, row.local_mru),
         (PEER_MAGIC, 1492, 1456)
@@ -21,23 +21,26 @@ fn the_row_names_all_that_was_agreed() {
 }
 
 #[test]
-fn a_good_request_waits_for_our_ack_and_then_for_the_commit() {
-    let (mut bench, id, options) = Bench::in_network(open_door());
+fn configure_ack_waits_for_the_peer_ack_and_the_commit() {
+    let (mut bench, id, options) = LinkFixture::in_network(config_without_auth());
     assert_eq!(bench.input(IPCP, REQUEST, 7, &GOOD_IPCP), []);
     let said = bench.input(IPCP, ACK, id, &options);
-    let [Said::Open(serial, _)] = said[..] else {
+    let [LinkOutput::Open(serial, _)] = said[..] else {
         panic!("{said:?}")
     };
     // Neither a retransmission nor a commit with another serial releases the Ack.
     assert_eq!(bench.input(IPCP, REQUEST, 7, &GOOD_IPCP), []);
-    assert_eq!(bench.accepted(serial + 1), []);
-    let said = bench.accepted(serial);
-    assert_eq!(said, [packet(IPCP, ACK, 7, &GOOD_IPCP), Said::Up(Ncp::Ipcp)]);
+    assert_eq!(bench.accept_commit(serial + 1), []);
+    let said = bench.accept_commit(serial);
+    assert_eq!(
+        said,
+        [packet(IPCP, ACK, 7, &GOOD_IPCP), LinkOutput::Up(Ncp::Ipcp)]
+    );
 }
 
 #[test]
-fn a_withheld_request_is_dropped_in_the_end_and_never_answered_early() {
-    let (mut bench, id, options) = Bench::in_network(open_door());
+fn withheld_request_expires_without_being_answered() {
+    let (mut bench, id, options) = LinkFixture::in_network(config_without_auth());
     bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
     let said = bench.run_until(seconds(3));
     assert!(
@@ -50,32 +53,32 @@ fn a_withheld_request_is_dropped_in_the_end_and_never_answered_early() {
 }
 
 #[test]
-fn the_newest_request_counts() {
-    let (mut bench, id, options) = Bench::in_network(open_door());
+fn latest_configure_request_replaces_the_withheld_one() {
+    let (mut bench, id, options) = LinkFixture::in_network(config_without_auth());
     bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
     bench.input(IPCP, REQUEST, 8, &GOOD_IPCP);
     let said = bench.input(IPCP, ACK, id, &options);
-    let [Said::Open(serial, row)] = &said[..] else {
+    let [LinkOutput::Open(serial, row)] = &said[..] else {
         panic!("{said:?}")
     };
     assert_eq!(row.ncps[0].request_id, 8);
     // A newer request that arrives while the commit is pending needs its own commit.
     assert_eq!(bench.input(IPCP, REQUEST, 9, &GOOD_IPCP), []);
-    let said = bench.accepted(*serial);
-    let [Said::Open(serial, row)] = &said[..] else {
+    let said = bench.accept_commit(*serial);
+    let [LinkOutput::Open(serial, row)] = &said[..] else {
         panic!("{said:?}")
     };
     assert_eq!(row.ncps[0].request_id, 9);
     assert_eq!(
-        bench.accepted(*serial),
-        [packet(IPCP, ACK, 9, &GOOD_IPCP), Said::Up(Ncp::Ipcp)]
+        bench.accept_commit(*serial),
+        [packet(IPCP, ACK, 9, &GOOD_IPCP), LinkOutput::Up(Ncp::Ipcp)]
     );
 }
 
 #[test]
-fn a_repeat_right_after_open_is_acknowledged_again_and_the_link_stays_up() {
-    let (bench, row) = Bench::open(open_door());
-    let resumed = Bench::resume(open_door(), &row, seconds(1), 5);
+fn duplicate_request_after_open_is_acknowledged_and_link_stays_up() {
+    let (bench, row) = LinkFixture::open(config_without_auth());
+    let resumed = LinkFixture::resume(config_without_auth(), &row, seconds(1), 5);
     for mut bench in [bench, resumed] {
         for _ in 0..3 {
             assert_eq!(
@@ -89,39 +92,47 @@ fn a_repeat_right_after_open_is_acknowledged_again_and_the_link_stays_up() {
 
 #[test]
 fn the_same_request_after_data_is_a_new_negotiation() {
-    let (mut bench, _) = Bench::open(open_door());
+    let (mut bench, _) = LinkFixture::open(config_without_auth());
     bench.link.set_data_seen();
     let said = bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
-    let said = bench.accepted(leave_in(&said));
+    let said = bench.accept_commit(expect_leave_commit(&said));
     // IPCP goes down, the link sends its own request, and the peer's request is withheld again.
     assert!(
-        matches!(said[..], [Said::Down(Ncp::Ipcp), Said::Packet(IPCP, REQUEST, ..)]),
+        matches!(
+            said[..],
+            [LinkOutput::Down(Ncp::Ipcp), LinkOutput::Packet(IPCP, REQUEST, ..)]
+        ),
         "{said:?}"
     );
-    let (id, options) = request_in(&said, IPCP);
+    let (id, options) = last_request(&said, IPCP);
     let said = bench.input(IPCP, ACK, id, &options);
-    let [Said::Open(serial, _)] = said[..] else {
+    let [LinkOutput::Open(serial, _)] = said[..] else {
         panic!("{said:?}")
     };
     assert_eq!(
-        bench.accepted(serial),
-        [packet(IPCP, ACK, 7, &GOOD_IPCP), Said::Up(Ncp::Ipcp)]
+        bench.accept_commit(serial),
+        [packet(IPCP, ACK, 7, &GOOD_IPCP), LinkOutput::Up(Ncp::Ipcp)]
     );
 }
 
 #[test]
-fn another_ipcp_request_on_an_open_link_leaves_first() {
-    let (mut bench, _) = Bench::open(open_door());
+fn ipcp_renegotiation_waits_for_the_commit() {
+    let (mut bench, _) = LinkFixture::open(config_without_auth());
     let said = bench.input(IPCP, REQUEST, 8, &[3, 6, 0, 0, 0, 0]);
-    let serial = leave_in(&said);
+    let serial = expect_leave_commit(&said);
     // Only the latest request is held, and echoes are still answered.
     assert_eq!(bench.input(IPCP, REQUEST, 9, &[3, 6, 0, 0, 0, 0]), []);
     assert!(matches!(
         bench.input(LCP, ECHO, 1, &[0; 4])[..],
-        [Said::Packet(LCP, ECHO_REPLY, ..)]
+        [LinkOutput::Packet(LCP, ECHO_REPLY, ..)]
     ));
-    let said = bench.accepted(serial);
-    let [Said::Down(Ncp::Ipcp), Said::Packet(IPCP, REQUEST, ..), nak] = &said[..] else {
+    let said = bench.accept_commit(serial);
+    let [
+        LinkOutput::Down(Ncp::Ipcp),
+        LinkOutput::Packet(IPCP, REQUEST, ..),
+        nak,
+    ] = &said[..]
+    else {
         panic!("{said:?}")
     };
     assert_eq!(*nak, packet(IPCP, NAK, 9, &GOOD_IPCP));
@@ -129,113 +140,128 @@ fn another_ipcp_request_on_an_open_link_leaves_first() {
 
 /// The peer's first IPCP request, for address 0.0.0.0. It gets a Nak, so the second request is the accepted
 /// one.
-const WISH: [u8; 6] = [3, 6, 0, 0, 0, 0];
+const ZERO_ADDRESS_REQUEST: [u8; 6] = [3, 6, 0, 0, 0, 0];
 
 /// Returns an open link that answered the peer's first request (identifier 6) with a Nak.
-fn open_at_the_second_attempt() -> Bench {
-    let (mut bench, id, options) = Bench::in_network(open_door());
+fn open_at_the_second_attempt() -> LinkFixture {
+    let (mut bench, id, options) = LinkFixture::in_network(config_without_auth());
     assert_eq!(bench.input(IPCP, ACK, id, &options), []);
     let nak = packet(IPCP, NAK, 6, &GOOD_IPCP);
-    assert_eq!(bench.input(IPCP, REQUEST, 6, &WISH), [nak]);
+    assert_eq!(bench.input(IPCP, REQUEST, 6, &ZERO_ADDRESS_REQUEST), [nak]);
     let said = bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
-    let [Said::Open(serial, _)] = said[..] else {
+    let [LinkOutput::Open(serial, _)] = said[..] else {
         panic!("{said:?}")
     };
-    bench.accepted(serial);
+    bench.accept_commit(serial);
     bench
 }
 
 #[test]
-fn a_late_copy_of_a_refused_request_leaves_an_open_link_alone() {
+fn late_duplicate_of_a_refused_request_is_ignored_on_an_open_link() {
     let mut bench = open_at_the_second_attempt();
     bench.link.set_data_seen();
     for _ in 0..2 {
-        assert_eq!(bench.input(IPCP, REQUEST, 6, &WISH), []);
+        assert_eq!(bench.input(IPCP, REQUEST, 6, &ZERO_ADDRESS_REQUEST), []);
     }
     assert_eq!(bench.counts, [Counter::RequestRepeated; 2]);
     // A request with different options or a different identifier is not a duplicate.
-    for (id, options) in [(8, WISH), (6, [3, 6, 1, 1, 1, 1])] {
+    for (id, options) in [(8, ZERO_ADDRESS_REQUEST), (6, [3, 6, 1, 1, 1, 1])] {
         let mut bench = open_at_the_second_attempt();
-        leave_in(&bench.input(IPCP, REQUEST, id, &options));
+        expect_leave_commit(&bench.input(IPCP, REQUEST, id, &options));
     }
 }
 
 #[test]
-fn what_repeats_a_refused_request_later_is_a_new_negotiation() {
+fn refused_request_after_the_duplicate_window_renegotiates() {
     let mut bench = open_at_the_second_attempt();
     // A peer that really renegotiates retransmits after 3 s, when duplicates are no longer expected.
     assert_eq!(bench.run_until(seconds(3)), []);
-    assert_eq!(bench.input(IPCP, REQUEST, 6, &WISH).len(), 1);
+    assert_eq!(bench.input(IPCP, REQUEST, 6, &ZERO_ADDRESS_REQUEST).len(), 1);
 }
 
 #[test]
-fn a_late_copy_of_a_refused_request_does_not_displace_the_one_that_waits() {
-    let (mut bench, id, options) = Bench::in_network(open_door());
+fn duplicate_of_a_refused_request_does_not_replace_the_withheld_one() {
+    let (mut bench, id, options) = LinkFixture::in_network(config_without_auth());
     let nak = packet(IPCP, NAK, 6, &GOOD_IPCP);
     // The Nak may have been lost, so a retransmission gets it again.
     for _ in 0..2 {
-        assert_eq!(bench.input(IPCP, REQUEST, 6, &WISH), std::slice::from_ref(&nak));
+        assert_eq!(
+            bench.input(IPCP, REQUEST, 6, &ZERO_ADDRESS_REQUEST),
+            std::slice::from_ref(&nak)
+        );
     }
     assert_eq!(bench.input(IPCP, REQUEST, 7, &GOOD_IPCP), []);
-    assert_eq!(bench.input(IPCP, REQUEST, 6, &WISH), []);
+    assert_eq!(bench.input(IPCP, REQUEST, 6, &ZERO_ADDRESS_REQUEST), []);
     let said = bench.input(IPCP, ACK, id, &options);
-    let [Said::Open(serial, _)] = said[..] else {
+    let [LinkOutput::Open(serial, _)] = said[..] else {
         panic!("{said:?}")
     };
-    assert_eq!(bench.input(IPCP, REQUEST, 6, &WISH), []);
+    assert_eq!(bench.input(IPCP, REQUEST, 6, &ZERO_ADDRESS_REQUEST), []);
     assert_eq!(
-        bench.accepted(serial),
-        [packet(IPCP, ACK, 7, &GOOD_IPCP), Said::Up(Ncp::Ipcp)]
+        bench.accept_commit(serial),
+        [packet(IPCP, ACK, 7, &GOOD_IPCP), LinkOutput::Up(Ncp::Ipcp)]
     );
 }
 
 #[test]
-fn ipcp_terminate_on_an_open_link_leaves_first_and_ends_the_link() {
-    let (mut bench, _) = Bench::open(open_door());
+fn ipcp_terminate_waits_for_the_commit_and_ends_the_link() {
+    let (mut bench, _) = LinkFixture::open(config_without_auth());
     let said = bench.input(IPCP, TERMINATE, 8, &[]);
-    let said = bench.accepted(leave_in(&said));
-    assert_eq!(said, [Said::Down(Ncp::Ipcp), packet(IPCP, TERMINATE_ACK, 8, &[])]);
+    let said = bench.accept_commit(expect_leave_commit(&said));
+    assert_eq!(
+        said,
+        [LinkOutput::Down(Ncp::Ipcp), packet(IPCP, TERMINATE_ACK, 8, &[])]
+    );
     let said = bench.run_until(seconds(20));
-    assert!(matches!(said[0], Said::Packet(LCP, TERMINATE, ..)));
-    assert_eq!(said.last(), Some(&Said::Finished(Cause::NoNcp(Some(Ncp::Ipcp)))));
+    assert!(matches!(said[0], LinkOutput::Packet(LCP, TERMINATE, ..)));
+    assert_eq!(
+        said.last(),
+        Some(&LinkOutput::Finished(Cause::NoNcp(Some(Ncp::Ipcp))))
+    );
 }
 
 #[test]
-fn s_122_protocol_reject_of_open_ipcp_leaves_first() {
-    let (mut bench, _) = Bench::open(open_door());
+fn s_122_protocol_reject_of_open_ipcp_waits_for_the_commit() {
+    let (mut bench, _) = LinkFixture::open(config_without_auth());
     let said = bench.input(LCP, PROTOCOL_REJECT, 1, &[0x80, 0x21, 1]);
-    let said = bench.accepted(leave_in(&said));
+    let said = bench.accept_commit(expect_leave_commit(&said));
     assert!(
         matches!(
             said[..],
-            [Said::Down(Ncp::Ipcp), Said::Packet(IPCP, TERMINATE, ..)]
+            [
+                LinkOutput::Down(Ncp::Ipcp),
+                LinkOutput::Packet(IPCP, TERMINATE, ..)
+            ]
         ),
         "{said:?}"
     );
     let said = bench.run_until(seconds(20));
-    assert_eq!(said.last(), Some(&Said::Finished(Cause::NoNcp(Some(Ncp::Ipcp)))));
+    assert_eq!(
+        said.last(),
+        Some(&LinkOutput::Finished(Cause::NoNcp(Some(Ncp::Ipcp))))
+    );
 }
 
 #[test]
-fn s_123_lcp_renegotiation_leaves_first_and_authenticates_again() {
-    let (mut bench, row) = Bench::open(open_door());
+fn s_123_lcp_renegotiation_waits_for_the_commit_and_reauthenticates() {
+    let (mut bench, row) = LinkFixture::open(config_without_auth());
     let fresh = [1, 4, 0x05, 0xdc, 5, 6, 0x55, 0x66, 0x77, 0x88];
     let said = bench.input(LCP, REQUEST, 1, &fresh);
-    let serial = leave_in(&said);
+    let serial = expect_leave_commit(&said);
     // The renegotiation does not start before the commit.
     assert_eq!(bench.input(LCP, REQUEST, 2, &fresh), []);
     assert_eq!(
         bench
             .run_until(seconds(4))
             .iter()
-            .filter(|said| matches!(said, Said::Packet(LCP, 1..=6, ..)))
+            .filter(|said| matches!(said, LinkOutput::Packet(LCP, 1..=6, ..)))
             .count(),
         0
     );
-    let said = bench.accepted(serial);
+    let said = bench.accept_commit(serial);
     let [
-        Said::Down(Ncp::Ipcp),
-        Said::Packet(LCP, REQUEST, id, options),
+        LinkOutput::Down(Ncp::Ipcp),
+        LinkOutput::Packet(LCP, REQUEST, id, options),
         ack,
     ] = &said[..]
     else {
@@ -247,32 +273,39 @@ fn s_123_lcp_renegotiation_leaves_first_and_authenticates_again() {
         "a new negotiation has a new magic number"
     );
     let said = bench.input(LCP, ACK, *id, options);
-    assert!(matches!(said[..], [Said::Authenticate(..)]));
+    assert!(matches!(said[..], [LinkOutput::Authenticate(..)]));
 }
 
 #[test]
-fn s_124_terminate_request_on_an_open_link_leaves_first() {
-    let (mut bench, _) = Bench::open(open_door());
+fn s_124_terminate_ack_on_an_open_link_waits_for_the_commit() {
+    let (mut bench, _) = LinkFixture::open(config_without_auth());
     let said = bench.input(LCP, TERMINATE, 9, &[]);
-    let said = bench.accepted(leave_in(&said));
-    assert_eq!(said, [Said::Down(Ncp::Ipcp), packet(LCP, TERMINATE_ACK, 9, &[])]);
+    let said = bench.accept_commit(expect_leave_commit(&said));
+    assert_eq!(
+        said,
+        [LinkOutput::Down(Ncp::Ipcp), packet(LCP, TERMINATE_ACK, 9, &[])]
+    );
     assert_eq!(
         bench.next_timer(),
-        [Said::Finished(Cause::Terminated(Direction::Peer))]
+        [LinkOutput::Finished(Cause::Terminated(Direction::Peer))]
     );
 }
 
 #[test]
-fn a_local_close_leaves_first() {
-    let (mut bench, _) = Bench::open(open_door());
+fn local_close_waits_for_the_commit() {
+    let (mut bench, _) = LinkFixture::open(config_without_auth());
     let said = bench.close(Cause::Administrative);
-    let said = bench.accepted(leave_in(&said));
-    let [Said::Down(Ncp::Ipcp), Said::Packet(LCP, TERMINATE, id, _)] = said[..] else {
+    let said = bench.accept_commit(expect_leave_commit(&said));
+    let [
+        LinkOutput::Down(Ncp::Ipcp),
+        LinkOutput::Packet(LCP, TERMINATE, id, _),
+    ] = said[..]
+    else {
         panic!("{said:?}")
     };
     assert_eq!(
         bench.input(LCP, TERMINATE_ACK, id, &[]),
-        [Said::Finished(Cause::Administrative)]
+        [LinkOutput::Finished(Cause::Administrative)]
     );
     assert_eq!(bench.close(Cause::Administrative), []);
     assert_eq!(
@@ -282,11 +315,11 @@ fn a_local_close_leaves_first() {
 }
 
 #[test]
-fn what_is_committed_says_whether_the_link_is_over() {
-    let left = |act: fn(&mut Bench) -> Vec<Said>| {
-        let (mut bench, _) = Bench::open(open_door());
+fn leave_commit_has_a_cause_only_if_the_link_ends() {
+    let left = |act: fn(&mut LinkFixture) -> Vec<LinkOutput>| {
+        let (mut bench, _) = LinkFixture::open(config_without_auth());
         match act(&mut bench)[..] {
-            [Said::Leave(_, ending)] => ending,
+            [LinkOutput::Leave(_, ending)] => ending,
             ref other => panic!("{other:?}"),
         }
     };
@@ -301,48 +334,51 @@ fn what_is_committed_says_whether_the_link_is_over() {
 }
 
 #[test]
-fn a_request_behind_the_peers_terminate_request_begins_nothing() {
-    let (mut bench, _) = Bench::open(open_door());
-    let serial = leave_in(&bench.input(LCP, TERMINATE, 9, &[]));
+fn configure_request_after_a_terminate_request_is_ignored() {
+    let (mut bench, _) = LinkFixture::open(config_without_auth());
+    let serial = expect_leave_commit(&bench.input(LCP, TERMINATE, 9, &[]));
     assert_eq!(bench.input(LCP, REQUEST, 10, &PEER_OPTIONS), []);
     assert_eq!(
-        bench.accepted(serial),
-        [Said::Down(Ncp::Ipcp), packet(LCP, TERMINATE_ACK, 9, &[])]
+        bench.accept_commit(serial),
+        [LinkOutput::Down(Ncp::Ipcp), packet(LCP, TERMINATE_ACK, 9, &[])]
     );
 }
 
 #[test]
-fn a_close_whose_commit_never_comes_ends_without_a_word() {
-    let (mut bench, _) = Bench::open(open_door());
-    leave_in(&bench.close(Cause::Administrative));
+fn close_times_out_silently_without_a_commit() {
+    let (mut bench, _) = LinkFixture::open(config_without_auth());
+    expect_leave_commit(&bench.close(Cause::Administrative));
     let said = bench.run_until(seconds(10));
     let rest: Vec<_> = said
         .iter()
-        .filter(|said| !matches!(said, Said::Packet(LCP, ECHO, ..)))
+        .filter(|said| !matches!(said, LinkOutput::Packet(LCP, ECHO, ..)))
         .collect();
     assert_eq!(
         rest,
-        [&Said::Down(Ncp::Ipcp), &Said::Finished(Cause::Administrative)]
+        [
+            &LinkOutput::Down(Ncp::Ipcp),
+            &LinkOutput::Finished(Cause::Administrative)
+        ]
     );
 }
 
 #[test]
-fn leaving_while_the_open_is_on_its_way_waits_for_both_commits() {
-    let (mut bench, id, options) = Bench::in_network(open_door());
+fn terminate_during_a_pending_open_commit_waits_for_both_commits() {
+    let (mut bench, id, options) = LinkFixture::in_network(config_without_auth());
     bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
     let said = bench.input(IPCP, ACK, id, &options);
-    let [Said::Open(open, _)] = said[..] else {
+    let [LinkOutput::Open(open, _)] = said[..] else {
         panic!("{said:?}")
     };
     assert_eq!(bench.input(LCP, TERMINATE, 9, &[]), []);
-    let leave = leave_in(&bench.accepted(open));
+    let leave = expect_leave_commit(&bench.accept_commit(open));
     // IPCP never opened, so it does not go down.
-    assert_eq!(bench.accepted(leave), [packet(LCP, TERMINATE_ACK, 9, &[])]);
+    assert_eq!(bench.accept_commit(leave), [packet(LCP, TERMINATE_ACK, 9, &[])]);
 }
 
 #[test]
-fn a_commit_that_never_comes_ends_by_the_setup_timeout_without_a_word() {
-    let (mut bench, id, options) = Bench::in_network(open_door());
+fn setup_times_out_silently_without_a_commit() {
+    let (mut bench, id, options) = LinkFixture::in_network(config_without_auth());
     bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
     bench.input(IPCP, ACK, id, &options);
     let mut finished = None;
@@ -350,8 +386,10 @@ fn a_commit_that_never_comes_ends_by_the_setup_timeout_without_a_word() {
         for said in bench.next_timer() {
             match said {
                 // The peer goes on acknowledging, so that no restart counter runs out.
-                Said::Packet(IPCP, REQUEST, id, data) => assert_eq!(bench.input(IPCP, ACK, id, &data), []),
-                Said::Finished(cause) => finished = Some(cause),
+                LinkOutput::Packet(IPCP, REQUEST, id, data) => {
+                    assert_eq!(bench.input(IPCP, ACK, id, &data), [])
+                }
+                LinkOutput::Finished(cause) => finished = Some(cause),
                 other => panic!("{other:?}"),
             }
         }
@@ -363,7 +401,7 @@ fn a_commit_that_never_comes_ends_by_the_setup_timeout_without_a_word() {
 }
 
 #[test]
-fn an_open_link_is_small() {
+fn open_link_uses_less_than_400_bytes() {
     let size = size_of::<holdfast_ppp::Link>();
     let row = size_of::<holdfast_ppp::OpenLink>() + size_of::<holdfast_ppp::OpenNcp>() + 32;
     println!("an open link: {size} octets and {row} for its row with a name of 32 octets");
@@ -371,10 +409,10 @@ fn an_open_link_is_small() {
 }
 
 #[test]
-fn an_open_link_at_rest_has_no_timer_but_the_echo() {
-    let (bench, _) = Bench::open(holdfast_ppp::LinkConfig {
+fn idle_open_link_has_only_the_echo_timer() {
+    let (bench, _) = LinkFixture::open(holdfast_ppp::LinkConfig {
         echo_interval: seconds(0),
-        ..open_door()
+        ..config_without_auth()
     });
     assert_eq!(bench.link.poll_timeout(), None);
 }

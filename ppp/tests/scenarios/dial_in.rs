@@ -5,7 +5,7 @@ use std::time::Duration;
 use holdfast_ppp::{AuthMethod, Cause, Direction, LinkConfig, frame};
 
 use crate::fixture::{CHAP, LCP, PEER, REQUEST, encode, seconds};
-use crate::simulation::World;
+use crate::simulation::Simulation;
 
 const METHODS: [AuthMethod; 3] = [AuthMethod::Pap, AuthMethod::ChapMd5, AuthMethod::MsChapV2];
 
@@ -22,7 +22,7 @@ fn is_lcp_request(octets: &[u8]) -> bool {
 }
 
 /// Asserts that both sides stay up for five minutes without reconnecting.
-fn assert_up_to_stay(world: &mut World) {
+fn assert_stays_up(world: &mut Simulation) {
     let ups = world.client.ups;
     world.run_for(seconds(300));
     assert!(world.client.is_up() && world.up && world.finished.is_none());
@@ -31,9 +31,9 @@ fn assert_up_to_stay(world: &mut World) {
 }
 
 #[test]
-fn every_method_dials_in() {
+fn client_connects_with_every_auth_method() {
     for method in METHODS {
-        let mut world = World::new(config(method));
+        let mut world = Simulation::new(config(method));
         world.dial_in();
         assert!(world.now <= seconds(1), "{method:?}");
         let row = world.row.clone().unwrap();
@@ -41,43 +41,43 @@ fn every_method_dials_in() {
             (row.auth, &row.user[..], world.authentications),
             (Some(method), &b"User"[..], 1)
         );
-        assert_up_to_stay(&mut world);
+        assert_stays_up(&mut world);
     }
 }
 
 #[test]
-fn the_loss_of_the_first_request_costs_a_second() {
+fn lost_first_lcp_request_delays_setup_by_one_second() {
     for method in METHODS {
-        let mut world = World::new(config(method));
+        let mut world = Simulation::new(config(method));
         let mut lost = false;
         world.lose = Box::new(move |octets| is_lcp_request(octets) && !std::mem::replace(&mut lost, true));
         world.dial_in();
         assert!(world.now <= seconds(2), "{method:?}");
-        assert_up_to_stay(&mut world);
+        assert_stays_up(&mut world);
     }
 }
 
 #[test]
-fn every_single_loss_is_survived() {
+fn setup_succeeds_despite_any_single_lost_frame() {
     for method in METHODS {
         for nth in 0..16 {
-            let mut world = World::new(config(method));
+            let mut world = Simulation::new(config(method));
             let mut seen = 0;
             world.lose = Box::new(move |_| {
                 seen += 1;
                 seen == nth + 1
             });
             world.dial_in();
-            assert_up_to_stay(&mut world);
+            assert_stays_up(&mut world);
         }
     }
 }
 
 /// The client does not retransmit its Response, and drops IPCP requests until it receives the Success.
 #[test]
-fn a_lost_chap_success_costs_a_second() {
+fn lost_chap_success_delays_setup_by_one_second() {
     for method in [AuthMethod::ChapMd5, AuthMethod::MsChapV2] {
-        let mut world = World::new(config(method));
+        let mut world = Simulation::new(config(method));
         let mut lost = false;
         world.lose = Box::new(move |octets| {
             octets.starts_with(&frame::encode(CHAP, &[3])) && !std::mem::replace(&mut lost, true)
@@ -85,14 +85,14 @@ fn a_lost_chap_success_costs_a_second() {
         world.dial_in();
         assert!(world.now <= seconds(2), "{method:?}");
         assert_eq!(world.authentications, 1);
-        assert_up_to_stay(&mut world);
+        assert_stays_up(&mut world);
     }
 }
 
 #[test]
-fn a_lossy_line_is_survived() {
+fn setup_succeeds_despite_random_frame_loss() {
     for seed in 1..40_u64 {
-        let mut world = World::new(config(AuthMethod::ChapMd5));
+        let mut world = Simulation::new(config(AuthMethod::ChapMd5));
         let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         world.lose = Box::new(move |_| {
             state ^= state << 13;
@@ -115,19 +115,19 @@ fn a_lossy_line_is_survived() {
 }
 
 #[test]
-fn a_slow_commit_delays_the_client_and_nothing_else() {
+fn slow_commit_only_delays_setup() {
     for (delay, limit) in [(0, 1), (500, 2), (2000, 4), (10_000, 15)] {
-        let mut world = World::new(config(AuthMethod::ChapMd5));
+        let mut world = Simulation::new(config(AuthMethod::ChapMd5));
         world.commit_delay = Some(Duration::from_millis(delay));
         world.dial_in();
         assert!(world.now <= seconds(limit), "{delay} ms: {:?}", world.now);
-        assert_up_to_stay(&mut world);
+        assert_stays_up(&mut world);
     }
 }
 
 #[test]
-fn a_commit_that_never_comes_brings_no_client_up() {
-    let mut world = World::new(config(AuthMethod::ChapMd5));
+fn client_does_not_come_up_without_a_commit() {
+    let mut world = Simulation::new(config(AuthMethod::ChapMd5));
     world.commit_delay = None;
     world.client.dial(world.now);
     world.run_for(seconds(70));
@@ -142,86 +142,86 @@ fn a_commit_that_never_comes_brings_no_client_up() {
 #[test]
 fn s_123_a_client_that_renegotiates_authenticates_again_and_comes_up_again() {
     for method in METHODS {
-        let mut world = World::new(config(method));
+        let mut world = Simulation::new(config(method));
         world.dial_in();
         world.run_for(seconds(10));
         world.client.magic = 0xc11e_0002;
         world.dial_in();
         assert_eq!((world.authentications, world.client.ups), (2, 2), "{method:?}");
         assert_eq!(world.row.as_ref().unwrap().peer_magic, 0xc11e_0002);
-        assert_up_to_stay(&mut world);
+        assert_stays_up(&mut world);
     }
 }
 
 #[test]
-fn a_client_that_renegotiates_ipcp_alone_is_not_authenticated_again() {
-    let mut world = World::new(config(AuthMethod::Pap));
+fn ipcp_renegotiation_does_not_repeat_authentication() {
+    let mut world = Simulation::new(config(AuthMethod::Pap));
     world.dial_in();
     world.link.set_data_seen();
-    world.client.redo_ipcp(world.now);
+    world.client.renegotiate_ipcp(world.now);
     world.run_for(seconds(5));
     assert_eq!((world.authentications, world.client.ups), (1, 2));
-    assert_up_to_stay(&mut world);
+    assert_stays_up(&mut world);
 }
 
 #[test]
-fn a_link_reborn_from_its_row_goes_on_as_if_nothing_had_been() {
-    let mut world = World::new(config(AuthMethod::MsChapV2));
+fn restoring_an_open_link_is_invisible_to_the_client() {
+    let mut world = Simulation::new(config(AuthMethod::MsChapV2));
     world.dial_in();
     for _ in 0..5 {
         world.run_for(seconds(37));
-        world.reborn();
+        world.restart_link();
     }
-    assert_up_to_stay(&mut world);
+    assert_stays_up(&mut world);
     assert_eq!((world.authentications, world.client.ups), (1, 1));
 }
 
 #[test]
-fn a_link_reborn_at_any_moment_of_a_dial_in_comes_up() {
+fn setup_succeeds_despite_a_restart_at_any_moment() {
     for millis in (0..400).step_by(5) {
-        let mut world = World::new(config(AuthMethod::ChapMd5));
+        let mut world = Simulation::new(config(AuthMethod::ChapMd5));
         world.client.dial(world.now);
         world.run_for(Duration::from_millis(millis));
-        world.reborn();
+        world.restart_link();
         world.run_for(seconds(30));
         assert!(
             world.client.is_up() && world.up && world.finished.is_none(),
             "reborn at {millis} ms"
         );
-        assert_up_to_stay(&mut world);
+        assert_stays_up(&mut world);
     }
 }
 
 /// Returns a simulation in which the client requests IPv4 and IPv6, and the server allows both.
-fn dual() -> World {
-    let mut world = World::new(config(AuthMethod::ChapMd5));
+fn dual_stack_simulation() -> Simulation {
+    let mut world = Simulation::new(config(AuthMethod::ChapMd5));
     world.grants_ipv6 = true;
     world.client.wants_ipv6 = true;
     world
 }
 
-fn assert_dual_to_stay(world: &mut World) {
-    assert_up_to_stay(world);
+fn assert_dual_stack_stays_up(world: &mut Simulation) {
+    assert_stays_up(world);
     assert!(world.client.has_ipv6() && world.up6);
     assert_eq!(world.row.as_ref().unwrap().ncps.len(), 2);
 }
 
 #[test]
-fn both_protocols_come_up_and_a_slow_commit_delays_them() {
+fn dual_stack_comes_up_despite_slow_commits() {
     for delay in [0, 500, 2000, 5000] {
-        let mut world = dual();
+        let mut world = dual_stack_simulation();
         world.commit_delay = Some(Duration::from_millis(delay));
         world.dial_in();
         world.run_for(seconds(30));
-        assert_dual_to_stay(&mut world);
+        assert_dual_stack_stays_up(&mut world);
         assert_eq!(world.client.downs, 0, "{delay} ms");
     }
 }
 
 #[test]
-fn both_come_up_whatever_single_frame_is_lost() {
+fn dual_stack_comes_up_despite_any_single_lost_frame() {
     for nth in 0..24 {
-        let mut world = dual();
+        let mut world = dual_stack_simulation();
         let mut seen = 0;
         world.lose = Box::new(move |_| {
             seen += 1;
@@ -229,39 +229,39 @@ fn both_come_up_whatever_single_frame_is_lost() {
         });
         world.dial_in();
         world.run_for(seconds(10));
-        assert_dual_to_stay(&mut world);
+        assert_dual_stack_stays_up(&mut world);
     }
 }
 
 #[test]
-fn a_link_reborn_at_any_moment_brings_both_up() {
+fn dual_stack_comes_up_despite_a_restart_at_any_moment() {
     for millis in (0..400).step_by(5) {
-        let mut world = dual();
+        let mut world = dual_stack_simulation();
         world.client.dial(world.now);
         world.run_for(Duration::from_millis(millis));
-        world.reborn();
+        world.restart_link();
         world.run_for(seconds(30));
-        assert_dual_to_stay(&mut world);
+        assert_dual_stack_stays_up(&mut world);
     }
 }
 
 #[test]
-fn who_asks_for_ipv6_without_having_it_and_who_does_not_want_it_are_up_with_ipv4() {
-    let mut world = dual();
+fn ipv4_comes_up_if_only_one_side_enables_ipv6() {
+    let mut world = dual_stack_simulation();
     world.grants_ipv6 = false;
     world.dial_in();
-    assert_up_to_stay(&mut world);
+    assert_stays_up(&mut world);
     assert!(!world.client.has_ipv6());
-    let mut world = World::new(config(AuthMethod::Pap));
+    let mut world = Simulation::new(config(AuthMethod::Pap));
     world.grants_ipv6 = true;
     world.dial_in();
-    assert_up_to_stay(&mut world);
+    assert_stays_up(&mut world);
     assert!(!world.up6);
 }
 
 #[test]
-fn s_124_a_client_that_hangs_up_is_let_go() {
-    let mut world = World::new(config(AuthMethod::Pap));
+fn s_124_client_hangup_ends_the_link_and_removes_the_row() {
+    let mut world = Simulation::new(config(AuthMethod::Pap));
     world.commit_delay = Some(Duration::from_millis(500));
     world.dial_in();
     world.client.hang_up(world.now);
@@ -273,8 +273,8 @@ fn s_124_a_client_that_hangs_up_is_let_go() {
 }
 
 #[test]
-fn a_closed_link_tells_its_client() {
-    let mut world = World::new(config(AuthMethod::Pap));
+fn local_close_sends_a_terminate_request_to_the_client() {
+    let mut world = Simulation::new(config(AuthMethod::Pap));
     world.dial_in();
     world.link.close(world.now, Cause::Administrative);
     world.run_for(seconds(1));
@@ -283,8 +283,8 @@ fn a_closed_link_tells_its_client() {
 }
 
 #[test]
-fn a_client_with_an_odd_magic_number_is_left_alone() {
-    let mut world = World::new(config(AuthMethod::Pap));
+fn wrong_magic_number_in_echo_replies_does_not_end_the_link() {
+    let mut world = Simulation::new(config(AuthMethod::Pap));
     world.dial_in();
     world.client.magic = 0xbad;
     world.run_for(seconds(120));
@@ -293,17 +293,17 @@ fn a_client_with_an_odd_magic_number_is_left_alone() {
 }
 
 #[test]
-fn a_repeat_that_crosses_our_acknowledgement_does_not_take_the_client_down() {
-    let mut world = World::new(config(AuthMethod::Pap));
+fn retransmission_crossing_the_ack_does_not_take_the_client_down() {
+    let mut world = Simulation::new(config(AuthMethod::Pap));
     world.commit_delay = Some(Duration::from_millis(2995));
     world.dial_in();
-    assert_up_to_stay(&mut world);
+    assert_stays_up(&mut world);
     assert_eq!(world.client.ups, 1);
 }
 
 #[test]
 fn stray_frames_on_an_open_link_change_nothing() {
-    let mut world = World::new(config(AuthMethod::Pap));
+    let mut world = Simulation::new(config(AuthMethod::Pap));
     world.dial_in();
     for frame in [
         encode(LCP, 2, 9, &[]),
@@ -313,6 +313,6 @@ fn stray_frames_on_an_open_link_change_nothing() {
     ] {
         world.link.handle_input(world.now, &frame);
     }
-    assert_up_to_stay(&mut world);
+    assert_stays_up(&mut world);
     assert_eq!(world.client.ups, 1);
 }

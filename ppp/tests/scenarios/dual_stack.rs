@@ -6,142 +6,156 @@ use holdfast_ppp::{Cause, Counter, Ncp, NcpConfig, OpenLink};
 
 use crate::fixture::*;
 
-const BOTH: [(Ncp, u16, &[u8]); 2] = [(Ncp::Ipcp, IPCP, &GOOD_IPCP), (Ncp::Ipv6cp, IPV6CP, &GOOD_IPV6CP)];
+const BOTH_NCPS: [(Ncp, u16, &[u8]); 2] =
+    [(Ncp::Ipcp, IPCP, &GOOD_IPCP), (Ncp::Ipv6cp, IPV6CP, &GOOD_IPV6CP)];
 
 /// Returns a link that may open both protocols, and its two Configure-Requests.
-fn granted() -> (Bench, [(u8, Vec<u8>); 2]) {
-    let (bench, said) = Bench::granted(open_door(), accept_both());
-    let requests = BOTH.map(|(_, protocol, _)| request_in(&said, protocol));
+fn authorized_link() -> (LinkFixture, [(u8, Vec<u8>); 2]) {
+    let (bench, said) = LinkFixture::authorized(config_without_auth(), accept_dual_stack());
+    let requests = BOTH_NCPS.map(|(_, protocol, _)| last_request(&said, protocol));
     (bench, requests)
 }
 
 /// Negotiates one protocol in both directions, and returns the commit that the link then requests.
-fn agree(bench: &mut Bench, which: usize, (id, options): &(u8, Vec<u8>)) -> (u32, OpenLink) {
-    let (_, protocol, good) = BOTH[which];
+fn negotiate_ncp(bench: &mut LinkFixture, which: usize, (id, options): &(u8, Vec<u8>)) -> (u32, OpenLink) {
+    let (_, protocol, good) = BOTH_NCPS[which];
     assert_eq!(bench.input(protocol, ACK, *id, options), []);
     let said = bench.input(protocol, REQUEST, 7, good);
-    proposal(&said)
+    expect_open_commit(&said)
 }
 
-fn proposal(said: &[Said]) -> (u32, OpenLink) {
+fn expect_open_commit(said: &[LinkOutput]) -> (u32, OpenLink) {
     match said {
-        [.., Said::Open(serial, row)] => (*serial, row.clone()),
+        [.., LinkOutput::Open(serial, row)] => (*serial, row.clone()),
         other => panic!("{other:?}"),
     }
 }
 
-fn opened(which: usize) -> [Said; 2] {
-    let (ncp, protocol, good) = BOTH[which];
-    [packet(protocol, ACK, 7, good), Said::Up(ncp)]
+fn outputs_on_open(which: usize) -> [LinkOutput; 2] {
+    let (ncp, protocol, good) = BOTH_NCPS[which];
+    [packet(protocol, ACK, 7, good), LinkOutput::Up(ncp)]
 }
 
-fn names(row: &OpenLink) -> (Vec<Ncp>, Vec<Ncp>) {
+fn open_and_granted_ncps(row: &OpenLink) -> (Vec<Ncp>, Vec<Ncp>) {
     let open = row.ncps.iter().map(|open| open.ncp()).collect();
     (open, row.granted.iter().map(NcpConfig::ncp).collect())
 }
 
 /// Returns a link with both protocols open, and its row.
-fn open() -> (Bench, OpenLink) {
-    let (mut bench, requests) = granted();
-    let (serial, _) = agree(&mut bench, 0, &requests[0]);
-    assert_eq!(bench.accepted(serial), opened(0));
-    let (serial, row) = agree(&mut bench, 1, &requests[1]);
-    assert_eq!(bench.accepted(serial), opened(1));
+fn open() -> (LinkFixture, OpenLink) {
+    let (mut bench, requests) = authorized_link();
+    let (serial, _) = negotiate_ncp(&mut bench, 0, &requests[0]);
+    assert_eq!(bench.accept_commit(serial), outputs_on_open(0));
+    let (serial, row) = negotiate_ncp(&mut bench, 1, &requests[1]);
+    assert_eq!(bench.accept_commit(serial), outputs_on_open(1));
     (bench, row)
 }
 
 #[test]
-fn each_opens_by_a_row_of_its_own_in_either_order() {
+fn each_ncp_opens_with_its_own_commit_in_either_order() {
     for (first, second) in [(0, 1), (1, 0)] {
-        let (mut bench, requests) = granted();
-        let (serial, row) = agree(&mut bench, first, &requests[first]);
-        assert_eq!(names(&row), (vec![BOTH[first].0], vec![BOTH[second].0]));
-        assert_eq!(bench.accepted(serial), opened(first));
-        let (serial, row) = agree(&mut bench, second, &requests[second]);
-        assert_eq!(names(&row), (vec![Ncp::Ipcp, Ncp::Ipv6cp], vec![]));
-        assert_eq!(bench.accepted(serial), opened(second));
+        let (mut bench, requests) = authorized_link();
+        let (serial, row) = negotiate_ncp(&mut bench, first, &requests[first]);
+        assert_eq!(
+            open_and_granted_ncps(&row),
+            (vec![BOTH_NCPS[first].0], vec![BOTH_NCPS[second].0])
+        );
+        assert_eq!(bench.accept_commit(serial), outputs_on_open(first));
+        let (serial, row) = negotiate_ncp(&mut bench, second, &requests[second]);
+        assert_eq!(
+            open_and_granted_ncps(&row),
+            (vec![Ncp::Ipcp, Ncp::Ipv6cp], vec![])
+        );
+        assert_eq!(bench.accept_commit(serial), outputs_on_open(second));
         assert_eq!(bench.link.row(), Some(&row));
     }
 }
 
 #[test]
-fn the_second_does_not_hold_up_the_first() {
-    let (mut bench, requests) = granted();
-    let (serial, _) = agree(&mut bench, 0, &requests[0]);
+fn second_ncp_does_not_delay_the_first() {
+    let (mut bench, requests) = authorized_link();
+    let (serial, _) = negotiate_ncp(&mut bench, 0, &requests[0]);
     // IPV6CP is negotiated while IPCP's commit is pending. Only IPV6CP waits for the second commit.
     assert_eq!(bench.input(IPV6CP, ACK, requests[1].0, &requests[1].1), []);
     assert_eq!(bench.input(IPV6CP, REQUEST, 7, &GOOD_IPV6CP), []);
-    let said = bench.accepted(serial);
-    assert_eq!(said[..2], opened(0));
-    let (serial, row) = proposal(&said);
+    let said = bench.accept_commit(serial);
+    assert_eq!(said[..2], outputs_on_open(0));
+    let (serial, row) = expect_open_commit(&said);
     assert_eq!(row.ncps.len(), 2);
-    assert_eq!(bench.accepted(serial), opened(1));
+    assert_eq!(bench.accept_commit(serial), outputs_on_open(1));
 }
 
-const PATIENCE: Duration = Duration::from_millis(500);
+const SECOND_NCP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Returns a link on which `first` is negotiated and waits for the other protocol, whose request the peer has
 /// acknowledged.
-fn waiting_for_second(first: usize) -> Bench {
-    let (mut bench, requests) = granted();
-    bench.link.open_together(PATIENCE);
-    for ((_, protocol, _), (id, options)) in BOTH.into_iter().zip(&requests) {
+fn waiting_for_second(first: usize) -> LinkFixture {
+    let (mut bench, requests) = authorized_link();
+    bench.link.open_together(SECOND_NCP_TIMEOUT);
+    for ((_, protocol, _), (id, options)) in BOTH_NCPS.into_iter().zip(&requests) {
         assert_eq!(bench.input(protocol, ACK, *id, options), []);
     }
-    assert_eq!(bench.input(BOTH[first].1, REQUEST, 7, BOTH[first].2), []);
+    assert_eq!(
+        bench.input(BOTH_NCPS[first].1, REQUEST, 7, BOTH_NCPS[first].2),
+        []
+    );
     bench
 }
 
 #[test]
-fn one_commit_opens_both_if_they_may_wait_for_each_other() {
+fn open_together_opens_both_ncps_with_one_commit() {
     for (first, second) in [(0, 1), (1, 0)] {
         let mut bench = waiting_for_second(first);
-        let (serial, row) = proposal(&bench.input(BOTH[second].1, REQUEST, 7, BOTH[second].2));
-        assert_eq!(names(&row), (vec![Ncp::Ipcp, Ncp::Ipv6cp], vec![]));
-        let expected: Vec<_> = [0, 1].into_iter().flat_map(opened).collect();
-        assert_eq!(bench.accepted(serial), expected);
+        let (serial, row) =
+            expect_open_commit(&bench.input(BOTH_NCPS[second].1, REQUEST, 7, BOTH_NCPS[second].2));
+        assert_eq!(
+            open_and_granted_ncps(&row),
+            (vec![Ncp::Ipcp, Ncp::Ipv6cp], vec![])
+        );
+        let expected: Vec<_> = [0, 1].into_iter().flat_map(outputs_on_open).collect();
+        assert_eq!(bench.accept_commit(serial), expected);
     }
 }
 
 #[test]
-fn the_wait_for_the_second_ends_in_time_or_with_its_rejection() {
+fn wait_for_second_ncp_ends_on_timeout_or_protocol_reject() {
     for is_rejected in [false, true] {
         let mut bench = waiting_for_second(0);
         let (begun, [high, low]) = (bench.now, IPV6CP.to_be_bytes());
-        let (serial, row) = proposal(&match is_rejected {
+        let (serial, row) = expect_open_commit(&match is_rejected {
             true => bench.input(LCP, PROTOCOL_REJECT, 1, &[high, low, 1]),
             false => bench.next_timer(),
         });
-        assert_eq!(bench.now - begun, PATIENCE * u32::from(!is_rejected));
-        assert_eq!(names(&row).0, [Ncp::Ipcp]);
-        assert_eq!(bench.accepted(serial), opened(0));
+        assert_eq!(bench.now - begun, SECOND_NCP_TIMEOUT * u32::from(!is_rejected));
+        assert_eq!(open_and_granted_ncps(&row).0, [Ncp::Ipcp]);
+        assert_eq!(bench.accept_commit(serial), outputs_on_open(0));
     }
 }
 
 #[test]
 fn a_protocol_that_the_peer_ignores_is_not_waited_for() {
-    let (mut bench, requests) = granted();
-    bench.link.open_together(PATIENCE);
-    let (serial, _) = agree(&mut bench, 0, &requests[0]);
-    assert_eq!(bench.accepted(serial), opened(0));
+    let (mut bench, requests) = authorized_link();
+    bench.link.open_together(SECOND_NCP_TIMEOUT);
+    let (serial, _) = negotiate_ncp(&mut bench, 0, &requests[0]);
+    assert_eq!(bench.accept_commit(serial), outputs_on_open(0));
 }
 
 #[test]
-fn one_that_finds_no_answer_leaves_the_other_alone() {
+fn timeout_of_one_ncp_does_not_affect_the_other() {
     for open in [0, 1] {
-        let (mut bench, requests) = granted();
-        let (serial, row) = agree(&mut bench, open, &requests[open]);
-        bench.accepted(serial);
-        let silent = BOTH[1 - open].1;
+        let (mut bench, requests) = authorized_link();
+        let (serial, row) = negotiate_ncp(&mut bench, open, &requests[open]);
+        bench.accept_commit(serial);
+        let silent = BOTH_NCPS[1 - open].1;
         // The peer answers echoes, but ignores the other protocol.
         let mut requests = 0;
         while bench.now < seconds(300) {
             for said in bench.next_timer() {
                 match said {
-                    Said::Packet(LCP, ECHO, id, _) => {
+                    LinkOutput::Packet(LCP, ECHO, id, _) => {
                         bench.input(LCP, ECHO_REPLY, id, &PEER_MAGIC.to_be_bytes());
                     }
-                    Said::Packet(protocol, REQUEST, ..) if protocol == silent => requests += 1,
+                    LinkOutput::Packet(protocol, REQUEST, ..) if protocol == silent => requests += 1,
                     other => panic!("{other:?}"),
                 }
             }
@@ -151,119 +165,128 @@ fn one_that_finds_no_answer_leaves_the_other_alone() {
 }
 
 #[test]
-fn one_that_is_protocol_rejected_leaves_the_other_alone() {
-    for (at, (_, protocol, _)) in BOTH.into_iter().enumerate() {
+fn protocol_reject_of_one_ncp_does_not_affect_the_other() {
+    for (at, (_, protocol, _)) in BOTH_NCPS.into_iter().enumerate() {
         // The reject arrives before either protocol is open.
-        let (mut bench, requests) = granted();
+        let (mut bench, requests) = authorized_link();
         let [high, low] = protocol.to_be_bytes();
         assert_eq!(bench.input(LCP, PROTOCOL_REJECT, 1, &[high, low, 1]), []);
-        let (serial, _) = agree(&mut bench, 1 - at, &requests[1 - at]);
-        assert_eq!(bench.accepted(serial), opened(1 - at));
+        let (serial, _) = negotiate_ncp(&mut bench, 1 - at, &requests[1 - at]);
+        assert_eq!(bench.accept_commit(serial), outputs_on_open(1 - at));
         // The reject arrives when both protocols are open.
         let (mut bench, _) = open();
         let said = bench.input(LCP, PROTOCOL_REJECT, 1, &[high, low, 1]);
-        let (serial, row) = proposal(&said);
-        assert_eq!(names(&row), (vec![BOTH[1 - at].0], vec![BOTH[at].0]));
-        let said = bench.accepted(serial);
-        assert_eq!(said[0], Said::Down(BOTH[at].0));
+        let (serial, row) = expect_open_commit(&said);
+        assert_eq!(
+            open_and_granted_ncps(&row),
+            (vec![BOTH_NCPS[1 - at].0], vec![BOTH_NCPS[at].0])
+        );
+        let said = bench.accept_commit(serial);
+        assert_eq!(said[0], LinkOutput::Down(BOTH_NCPS[at].0));
         assert_eq!(bench.link.row(), Some(&row));
     }
 }
 
 #[test]
-fn one_without_agreement_leaves_the_other_alone() {
-    let (mut bench, row) = Bench::open_with(open_door(), accept_both());
+fn failed_negotiation_of_one_ncp_does_not_affect_the_other() {
+    let (mut bench, row) = LinkFixture::open_with(config_without_auth(), accept_dual_stack());
     for id in 1..3 {
         bench.input(IPV6CP, REQUEST, id, &[]);
     }
     let said = bench.input(IPV6CP, REQUEST, 3, &[]);
     assert!(
-        matches!(said[..], [Said::Packet(IPV6CP, TERMINATE, ..)]),
+        matches!(said[..], [LinkOutput::Packet(IPV6CP, TERMINATE, ..)]),
         "{said:?}"
     );
     assert_eq!(bench.link.row(), Some(&row));
 }
 
 #[test]
-fn the_peer_may_close_one_and_open_it_again() {
+fn peer_can_close_and_reopen_one_ncp() {
     let (mut bench, _) = open();
     let said = bench.input(IPV6CP, TERMINATE, 9, &[]);
-    let (serial, row) = proposal(&said);
-    assert_eq!(names(&row), (vec![Ncp::Ipcp], vec![Ncp::Ipv6cp]));
+    let (serial, row) = expect_open_commit(&said);
+    assert_eq!(open_and_granted_ncps(&row), (vec![Ncp::Ipcp], vec![Ncp::Ipv6cp]));
     // Nothing is sent before the commit.
     assert!(said.len() == 1);
     assert_eq!(
-        bench.accepted(serial),
-        [Said::Down(Ncp::Ipv6cp), packet(IPV6CP, TERMINATE_ACK, 9, &[])]
+        bench.accept_commit(serial),
+        [
+            LinkOutput::Down(Ncp::Ipv6cp),
+            packet(IPV6CP, TERMINATE_ACK, 9, &[])
+        ]
     );
     bench.run_until(bench.now + seconds(4));
     let said = bench.input(IPV6CP, REQUEST, 7, &GOOD_IPV6CP);
-    let (id, options) = request_in(&said, IPV6CP);
+    let (id, options) = last_request(&said, IPV6CP);
     let said = bench.input(IPV6CP, ACK, id, &options);
-    let (serial, _) = proposal(&said);
-    assert_eq!(bench.accepted(serial), opened(1));
+    let (serial, _) = expect_open_commit(&said);
+    assert_eq!(bench.accept_commit(serial), outputs_on_open(1));
 }
 
 #[test]
-fn the_last_to_close_ends_the_link() {
+fn closing_the_last_ncp_ends_the_link() {
     let (mut bench, _) = open();
-    for (at, (_, protocol, _)) in BOTH.into_iter().enumerate() {
+    for (at, (_, protocol, _)) in BOTH_NCPS.into_iter().enumerate() {
         let said = bench.input(protocol, TERMINATE, 9, &[]);
         let serial = match said[..] {
-            [Said::Open(serial, _)] if at == 0 => serial,
-            [Said::Leave(serial, _)] if at == 1 => serial,
+            [LinkOutput::Open(serial, _)] if at == 0 => serial,
+            [LinkOutput::Leave(serial, _)] if at == 1 => serial,
             _ => panic!("{said:?}"),
         };
-        bench.accepted(serial);
+        bench.accept_commit(serial);
     }
     let said = bench.run_until(seconds(20));
     assert!(
-        matches!(said.last(), Some(Said::Finished(Cause::NoNcp(Some(_))))),
+        matches!(said.last(), Some(LinkOutput::Finished(Cause::NoNcp(Some(_))))),
         "{said:?}"
     );
 }
 
 #[test]
-fn renegotiation_of_one_leaves_the_other_open() {
+fn renegotiating_one_ncp_leaves_the_other_open() {
     let (mut bench, _) = open();
     bench.link.set_data_seen();
     let said = bench.input(IPV6CP, REQUEST, 8, &GOOD_IPV6CP);
-    let (serial, row) = proposal(&said);
-    assert_eq!(names(&row), (vec![Ncp::Ipcp], vec![Ncp::Ipv6cp]));
-    let said = bench.accepted(serial);
-    assert_eq!(said[0], Said::Down(Ncp::Ipv6cp));
-    let (id, options) = request_in(&said, IPV6CP);
+    let (serial, row) = expect_open_commit(&said);
+    assert_eq!(open_and_granted_ncps(&row), (vec![Ncp::Ipcp], vec![Ncp::Ipv6cp]));
+    let said = bench.accept_commit(serial);
+    assert_eq!(said[0], LinkOutput::Down(Ncp::Ipv6cp));
+    let (id, options) = last_request(&said, IPV6CP);
     let said = bench.input(IPV6CP, ACK, id, &options);
-    let (serial, row) = proposal(&said);
+    let (serial, row) = expect_open_commit(&said);
     assert_eq!(row.ncps.len(), 2);
     assert_eq!(
-        bench.accepted(serial),
-        [packet(IPV6CP, ACK, 8, &GOOD_IPV6CP), Said::Up(Ncp::Ipv6cp)]
+        bench.accept_commit(serial),
+        [packet(IPV6CP, ACK, 8, &GOOD_IPV6CP), LinkOutput::Up(Ncp::Ipv6cp)]
     );
 }
 
 #[test]
-fn both_are_born_again_from_the_row_and_one_may_be_opened_only_then() {
+fn restored_link_keeps_open_ncps_and_can_open_the_second() {
     let (_, row) = open();
-    let again = Bench::resume(open_door(), &row, seconds(1), 5);
+    let again = LinkFixture::resume(config_without_auth(), &row, seconds(1), 5);
     assert_eq!(again.link.row(), Some(&row));
     // A failover after IPCP is committed and before IPV6CP opens.
-    let (mut bench, requests) = granted();
-    let (_, row) = agree(&mut bench, 0, &requests[0]);
-    let mut again = Bench::resume(open_door(), &row, seconds(1), 5);
+    let (mut bench, requests) = authorized_link();
+    let (_, row) = negotiate_ncp(&mut bench, 0, &requests[0]);
+    let mut again = LinkFixture::resume(config_without_auth(), &row, seconds(1), 5);
     let said = again.input(IPV6CP, REQUEST, 7, &GOOD_IPV6CP);
-    let (id, options) = request_in(&said, IPV6CP);
+    let (id, options) = last_request(&said, IPV6CP);
     assert_eq!(options[2..], LOCAL_ID);
     let said = again.input(IPV6CP, ACK, id, &options);
-    let (serial, row) = proposal(&said);
-    assert_eq!(names(&row), (vec![Ncp::Ipcp, Ncp::Ipv6cp], vec![]));
-    assert_eq!(again.accepted(serial), opened(1));
+    let (serial, row) = expect_open_commit(&said);
+    assert_eq!(
+        open_and_granted_ncps(&row),
+        (vec![Ncp::Ipcp, Ncp::Ipv6cp], vec![])
+    );
+    assert_eq!(again.accept_commit(serial), outputs_on_open(1));
 }
 
 #[test]
-fn an_identical_repeat_of_either_is_acknowledged_again() {
+fn duplicate_request_of_either_ncp_is_acknowledged_again() {
     let (mut bench, row) = open();
-    for (_, protocol, good) in BOTH {
+    for (_, protocol, good) in BOTH_NCPS {
         assert_eq!(
             bench.input(protocol, REQUEST, 7, good),
             [packet(protocol, ACK, 7, good)]
@@ -274,15 +297,15 @@ fn an_identical_repeat_of_either_is_acknowledged_again() {
 }
 
 #[test]
-fn both_go_down_with_the_link() {
+fn lcp_terminate_takes_both_ncps_down() {
     let (mut bench, _) = open();
     let said = bench.input(LCP, TERMINATE, 9, &[]);
-    let said = bench.accepted(leave_in(&said));
+    let said = bench.accept_commit(expect_leave_commit(&said));
     assert_eq!(
         said,
         [
-            Said::Down(Ncp::Ipcp),
-            Said::Down(Ncp::Ipv6cp),
+            LinkOutput::Down(Ncp::Ipcp),
+            LinkOutput::Down(Ncp::Ipv6cp),
             packet(LCP, TERMINATE_ACK, 9, &[])
         ]
     );

@@ -4,21 +4,24 @@ use holdfast_ppp::{Cause, Counter, Ncp};
 
 use crate::fixture::*;
 
-fn our_magic(bench: &Bench) -> [u8; 4] {
+fn our_magic(bench: &LinkFixture) -> [u8; 4] {
     bench.link.row().expect("open").local_magic.to_be_bytes()
 }
 
 /// Advances time until the link sends an echo. A recently received frame postpones the echo by one timer.
-fn next_echo(bench: &mut Bench) -> Vec<Said> {
+fn next_echo(bench: &mut LinkFixture) -> Vec<LinkOutput> {
     let said = bench.next_timer();
     if said.is_empty() { bench.next_timer() } else { said }
 }
 
 #[test]
 fn an_open_link_answers_echoes_from_its_row() {
-    let (bench, row) = Bench::open(open_door());
-    let mut resumed = Bench::resume(open_door(), &row, seconds(5), 99);
-    for mut bench in [bench, Bench::resume(open_door(), &row, seconds(5), 1)] {
+    let (bench, row) = LinkFixture::open(config_without_auth());
+    let mut resumed = LinkFixture::resume(config_without_auth(), &row, seconds(5), 99);
+    for mut bench in [
+        bench,
+        LinkFixture::resume(config_without_auth(), &row, seconds(5), 1),
+    ] {
         let request = [&PEER_MAGIC.to_be_bytes()[..], b"hello"].concat();
         let reply = [&our_magic(&bench)[..], b"hello"].concat();
         assert_eq!(
@@ -31,16 +34,16 @@ fn an_open_link_answers_echoes_from_its_row() {
 
 #[test]
 fn echoes_before_lcp_is_open_are_dropped() {
-    let (mut bench, _) = Bench::start(open_door());
+    let (mut bench, _) = LinkFixture::start(config_without_auth());
     assert_eq!(bench.input(LCP, ECHO, 3, &PEER_MAGIC.to_be_bytes()), []);
     assert_eq!(bench.counts, [Counter::WrongPhase]);
 }
 
 #[test]
 fn s_121_code_reject_of_our_echo_stops_echoes() {
-    let (mut bench, _) = Bench::open(open_door());
+    let (mut bench, _) = LinkFixture::open(config_without_auth());
     let said = next_echo(&mut bench);
-    let [Said::Packet(LCP, ECHO, id, magic)] = &said[..] else {
+    let [LinkOutput::Packet(LCP, ECHO, id, magic)] = &said[..] else {
         panic!("{said:?}")
     };
     let rejected = [&[ECHO, *id, 0, 8], &magic[..]].concat();
@@ -51,7 +54,7 @@ fn s_121_code_reject_of_our_echo_stops_echoes() {
 
 #[test]
 fn s_125_echo_with_our_magic_or_a_foreign_one_is_not_answered() {
-    let (mut bench, _) = Bench::open(open_door());
+    let (mut bench, _) = LinkFixture::open(config_without_auth());
     let own = our_magic(&bench);
     assert_eq!(bench.input(LCP, ECHO, 3, &own), []);
     assert_eq!(bench.input(LCP, ECHO, 3, &[9, 9, 9, 9]), []);
@@ -63,8 +66,8 @@ fn s_125_echo_with_our_magic_or_a_foreign_one_is_not_answered() {
 }
 
 #[test]
-fn s_126_an_echo_of_1400_octets_is_returned_whole_and_a_longer_one_within_the_mru() {
-    let (mut bench, _) = Bench::open(open_door());
+fn s_126_echo_data_is_returned_up_to_the_peer_mru() {
+    let (mut bench, _) = LinkFixture::open(config_without_auth());
     let own = our_magic(&bench);
     let request = [&PEER_MAGIC.to_be_bytes()[..], &[0x5a; 1400]].concat();
     let reply = [&own[..], &[0x5a; 1400]].concat();
@@ -74,28 +77,37 @@ fn s_126_an_echo_of_1400_octets_is_returned_whole_and_a_longer_one_within_the_mr
     );
     let request = [&PEER_MAGIC.to_be_bytes()[..], &[0x5a; 3000]].concat();
     let said = bench.input(LCP, ECHO, 4, &request);
-    assert!(matches!(&said[..], [Said::Packet(LCP, ECHO_REPLY, 4, data)] if data.len() == 1488));
+    assert!(matches!(&said[..], [LinkOutput::Packet(LCP, ECHO_REPLY, 4, data)] if data.len() == 1488));
 }
 
 #[test]
-fn a_silent_peer_is_dead_and_nothing_is_said_to_it() {
-    let (mut bench, _) = Bench::open(open_door());
+fn echo_timeout_ends_the_link_without_a_terminate_request() {
+    let (mut bench, _) = LinkFixture::open(config_without_auth());
     for _ in 0..3 {
-        assert!(matches!(next_echo(&mut bench)[..], [Said::Packet(LCP, ECHO, ..)]));
+        assert!(matches!(
+            next_echo(&mut bench)[..],
+            [LinkOutput::Packet(LCP, ECHO, ..)]
+        ));
     }
     assert_eq!(
         bench.next_timer(),
-        [Said::Down(Ncp::Ipcp), Said::Finished(Cause::EchoTimeout)]
+        [
+            LinkOutput::Down(Ncp::Ipcp),
+            LinkOutput::Finished(Cause::EchoTimeout)
+        ]
     );
     assert_eq!(bench.link.poll_timeout(), None);
 }
 
 #[test]
 fn replies_and_data_keep_a_link_alive() {
-    let (mut bench, _) = Bench::open(open_door());
+    let (mut bench, _) = LinkFixture::open(config_without_auth());
     for _ in 0..20 {
         let said = next_echo(&mut bench);
-        assert!(matches!(said[..], [Said::Packet(LCP, ECHO, ..)]), "{said:?}");
+        assert!(
+            matches!(said[..], [LinkOutput::Packet(LCP, ECHO, ..)]),
+            "{said:?}"
+        );
         // Any identifier will do.
         assert_eq!(bench.input(LCP, ECHO_REPLY, 200, &PEER_MAGIC.to_be_bytes()), []);
     }
@@ -107,30 +119,36 @@ fn replies_and_data_keep_a_link_alive() {
 }
 
 #[test]
-fn a_reply_is_a_sign_of_life_whatever_its_magic_number() {
-    let (mut bench, _) = Bench::open(open_door());
+fn echo_reply_with_any_magic_number_keeps_the_link_alive() {
+    let (mut bench, _) = LinkFixture::open(config_without_auth());
     for _ in 0..20 {
         let said = next_echo(&mut bench);
-        assert!(matches!(said[..], [Said::Packet(LCP, ECHO, ..)]), "{said:?}");
+        assert!(
+            matches!(said[..], [LinkOutput::Packet(LCP, ECHO, ..)]),
+            "{said:?}"
+        );
         assert_eq!(bench.input(LCP, ECHO_REPLY, 1, &[9, 9, 9, 9]), []);
     }
     assert!(bench.link.row().is_some());
 }
 
 #[test]
-fn a_probe_without_an_answer_ends_the_link_at_once() {
+fn unanswered_probe_ends_the_link_after_the_probe_timeout() {
     for answers in [true, false] {
-        let (mut bench, _) = Bench::open(open_door());
+        let (mut bench, _) = LinkFixture::open(config_without_auth());
         bench.link.probe(bench.now, seconds(2));
         let said = bench.drain();
-        assert!(matches!(said[..], [Said::Packet(LCP, ECHO, ..)]), "{said:?}");
+        assert!(
+            matches!(said[..], [LinkOutput::Packet(LCP, ECHO, ..)]),
+            "{said:?}"
+        );
         if answers {
             bench.input(LCP, ECHO_REPLY, 1, &PEER_MAGIC.to_be_bytes());
         }
         let said = bench.run_until(bench.now + seconds(2));
         let is_over = said
             .iter()
-            .any(|said| matches!(said, Said::Finished(Cause::EchoTimeout)));
+            .any(|said| matches!(said, LinkOutput::Finished(Cause::EchoTimeout)));
         assert_eq!(is_over, !answers, "{said:?}");
     }
 }

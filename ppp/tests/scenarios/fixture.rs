@@ -48,7 +48,7 @@ pub const GOOD_IPV6CP: [u8; 10] = [1, 10, 0x30, 0, 0, 0, 0, 0, 0, 3];
 
 /// An output of the link, with frames parsed into packets.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Said {
+pub enum LinkOutput {
     Packet(u16, u8, u8, Vec<u8>),
     Authenticate(u32, AuthRequest),
     Open(u32, OpenLink),
@@ -58,8 +58,8 @@ pub enum Said {
     Finished(Cause),
 }
 
-pub fn packet(protocol: u16, code: u8, id: u8, data: &[u8]) -> Said {
-    Said::Packet(protocol, code, id, data.to_vec())
+pub fn packet(protocol: u16, code: u8, id: u8, data: &[u8]) -> LinkOutput {
+    LinkOutput::Packet(protocol, code, id, data.to_vec())
 }
 
 pub const fn seconds(n: u64) -> Duration {
@@ -67,7 +67,7 @@ pub const fn seconds(n: u64) -> Duration {
 }
 
 /// Returns a configuration without authentication, for tests of the other phases.
-pub fn open_door() -> LinkConfig {
+pub fn config_without_auth() -> LinkConfig {
     LinkConfig {
         auth: Vec::new(),
         ..LinkConfig::default()
@@ -95,7 +95,7 @@ pub fn accept() -> Verdict {
 }
 
 /// Returns an acceptance that allows both IPCP and IPV6CP.
-pub fn accept_both() -> Verdict {
+pub fn accept_dual_stack() -> Verdict {
     accept_with(Some(ipcp_config()), Some(ipv6cp_config()))
 }
 
@@ -119,19 +119,19 @@ pub fn encode(protocol: u16, code: u8, id: u8, data: &[u8]) -> Vec<u8> {
     frame::encode(protocol, &Packet { code, id, data }.encode())
 }
 
-pub struct Bench {
+pub struct LinkFixture {
     pub link: Link,
     pub now: Duration,
     pub counts: Vec<Counter>,
 }
 
-impl Bench {
+impl LinkFixture {
     /// Starts a link, and returns it with its first outputs.
-    pub fn start(config: LinkConfig) -> (Self, Vec<Said>) {
+    pub fn start(config: LinkConfig) -> (Self, Vec<LinkOutput>) {
         Self::start_with(config, None)
     }
 
-    pub fn start_with(config: LinkConfig, proxy: Option<&Proxy>) -> (Self, Vec<Said>) {
+    pub fn start_with(config: LinkConfig, proxy: Option<&Proxy>) -> (Self, Vec<LinkOutput>) {
         let link = Link::start(Duration::ZERO, Arc::new(config), proxy, 1);
         let mut bench = Self {
             link,
@@ -151,7 +151,7 @@ impl Bench {
         }
     }
 
-    pub fn drain(&mut self) -> Vec<Said> {
+    pub fn drain(&mut self) -> Vec<LinkOutput> {
         let mut said = Vec::new();
         while let Some(output) = self.link.poll_output() {
             said.push(match output {
@@ -159,20 +159,20 @@ impl Bench {
                     assert_eq!(octets[..2], [0xff, 0x03]);
                     let frame = Frame::parse(&octets).unwrap();
                     let packet = Packet::parse(frame.information).unwrap();
-                    Said::Packet(frame.protocol, packet.code, packet.id, packet.data.to_vec())
+                    LinkOutput::Packet(frame.protocol, packet.code, packet.id, packet.data.to_vec())
                 }
-                Output::Authenticate { serial, request } => Said::Authenticate(serial, *request),
+                Output::Authenticate { serial, request } => LinkOutput::Authenticate(serial, *request),
                 Output::Commit {
                     serial,
                     transition: Transition::Open(row),
-                } => Said::Open(serial, *row),
+                } => LinkOutput::Open(serial, *row),
                 Output::Commit {
                     serial,
                     transition: Transition::Leave { ending },
-                } => Said::Leave(serial, ending),
-                Output::Up(ncp) => Said::Up(ncp),
-                Output::Down(ncp) => Said::Down(ncp),
-                Output::Finished(cause) => Said::Finished(cause),
+                } => LinkOutput::Leave(serial, ending),
+                Output::Up(ncp) => LinkOutput::Up(ncp),
+                Output::Down(ncp) => LinkOutput::Down(ncp),
+                Output::Finished(cause) => LinkOutput::Finished(cause),
                 Output::Refused(text) => panic!("we have not dialled: {text:?}"),
                 Output::Count(counter) => {
                     self.counts.push(counter);
@@ -183,32 +183,32 @@ impl Bench {
         said
     }
 
-    pub fn raw(&mut self, octets: &[u8]) -> Vec<Said> {
+    pub fn input_raw(&mut self, octets: &[u8]) -> Vec<LinkOutput> {
         self.link.handle_input(self.now, octets);
         self.drain()
     }
 
-    pub fn input(&mut self, protocol: u16, code: u8, id: u8, data: &[u8]) -> Vec<Said> {
-        self.raw(&encode(protocol, code, id, data))
+    pub fn input(&mut self, protocol: u16, code: u8, id: u8, data: &[u8]) -> Vec<LinkOutput> {
+        self.input_raw(&encode(protocol, code, id, data))
     }
 
-    pub fn accepted(&mut self, serial: u32) -> Vec<Said> {
+    pub fn accept_commit(&mut self, serial: u32) -> Vec<LinkOutput> {
         self.link.commit_accepted(self.now, serial);
         self.drain()
     }
 
-    pub fn verdict(&mut self, serial: u32, verdict: Verdict) -> Vec<Said> {
+    pub fn verdict(&mut self, serial: u32, verdict: Verdict) -> Vec<LinkOutput> {
         self.link.verdict(self.now, serial, verdict);
         self.drain()
     }
 
-    pub fn close(&mut self, cause: Cause) -> Vec<Said> {
+    pub fn close(&mut self, cause: Cause) -> Vec<LinkOutput> {
         self.link.close(self.now, cause);
         self.drain()
     }
 
     /// Advances time to `until`, running each timer on the way.
-    pub fn run_until(&mut self, until: Duration) -> Vec<Said> {
+    pub fn run_until(&mut self, until: Duration) -> Vec<LinkOutput> {
         let mut said = Vec::new();
         while let Some(due) = self.link.poll_timeout().filter(|due| *due <= until) {
             self.now = self.now.max(due);
@@ -220,14 +220,14 @@ impl Bench {
     }
 
     /// Advances time to the next timer and runs it.
-    pub fn next_timer(&mut self) -> Vec<Said> {
+    pub fn next_timer(&mut self) -> Vec<LinkOutput> {
         let due = self.link.poll_timeout().expect("a timer runs");
         self.run_until(due)
     }
 
     /// Opens LCP by acknowledging the link's request and sending the peer's request.
-    pub fn open_lcp(&mut self, said: &[Said]) -> Vec<Said> {
-        let (id, options) = request_in(said, LCP);
+    pub fn open_lcp(&mut self, said: &[LinkOutput]) -> Vec<LinkOutput> {
+        let (id, options) = last_request(said, LCP);
         assert_eq!(self.input(LCP, ACK, id, &options), []);
         let mut said = self.input(LCP, REQUEST, 1, &PEER_OPTIONS);
         assert_eq!(said.remove(0), packet(LCP, ACK, 1, &PEER_OPTIONS));
@@ -241,16 +241,16 @@ impl Bench {
     }
 
     fn in_network_with(config: LinkConfig, verdict: Verdict) -> (Self, u8, Vec<u8>) {
-        let (bench, said) = Self::granted(config, verdict);
-        let (id, options) = request_in(&said, IPCP);
+        let (bench, said) = Self::authorized(config, verdict);
+        let (id, options) = last_request(&said, IPCP);
         (bench, id, options)
     }
 
     /// Returns a link without authentication in the network phase, and its outputs after `verdict`.
-    pub fn granted(config: LinkConfig, verdict: Verdict) -> (Self, Vec<Said>) {
+    pub fn authorized(config: LinkConfig, verdict: Verdict) -> (Self, Vec<LinkOutput>) {
         let (mut bench, said) = Self::start(config);
         let said = bench.open_lcp(&said);
-        let [Said::Authenticate(serial, _)] = &said[..] else {
+        let [LinkOutput::Authenticate(serial, _)] = &said[..] else {
             panic!("{said:?}")
         };
         let said = bench.verdict(*serial, verdict);
@@ -267,27 +267,30 @@ impl Bench {
         let (mut bench, id, options) = Self::in_network_with(config, verdict);
         assert_eq!(bench.input(IPCP, ACK, id, &options), []);
         let said = bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
-        let [Said::Open(serial, row)] = &said[..] else {
+        let [LinkOutput::Open(serial, row)] = &said[..] else {
             panic!("{said:?}")
         };
-        let said = bench.accepted(*serial);
-        assert_eq!(said, [packet(IPCP, ACK, 7, &GOOD_IPCP), Said::Up(Ncp::Ipcp)]);
+        let said = bench.accept_commit(*serial);
+        assert_eq!(
+            said,
+            [packet(IPCP, ACK, 7, &GOOD_IPCP), LinkOutput::Up(Ncp::Ipcp)]
+        );
         (bench, row.clone())
     }
 }
 
 /// Returns the identifier and options of the link's last Configure-Request for `protocol`.
-pub fn request_in(said: &[Said], protocol: u16) -> (u8, Vec<u8>) {
+pub fn last_request(said: &[LinkOutput], protocol: u16) -> (u8, Vec<u8>) {
     let request = said.iter().rev().find_map(|said| match said {
-        Said::Packet(number, REQUEST, id, data) if *number == protocol => Some((*id, data.clone())),
+        LinkOutput::Packet(number, REQUEST, id, data) if *number == protocol => Some((*id, data.clone())),
         _ => None,
     });
     request.unwrap_or_else(|| panic!("no request of {protocol:#06x} in {said:?}"))
 }
 
-pub fn leave_in(said: &[Said]) -> u32 {
+pub fn expect_leave_commit(said: &[LinkOutput]) -> u32 {
     match said {
-        [Said::Leave(serial, _)] => *serial,
+        [LinkOutput::Leave(serial, _)] => *serial,
         other => panic!("not a Leave alone: {other:?}"),
     }
 }

@@ -11,10 +11,10 @@ const RESET_ACK: u8 = 15;
 const STATELESS_128: [u8; 6] = [18, 6, 1, 0, 0, 0x40];
 
 /// Returns a link that has just authenticated its peer, and its outputs since then.
-fn granted(mode: Mode, keys: Option<Keys>) -> (Bench, Vec<Said>) {
-    let (mut bench, said) = Bench::start(open_door());
+fn authenticated_link(mode: Mode, keys: Option<Keys>) -> (LinkFixture, Vec<LinkOutput>) {
+    let (mut bench, said) = LinkFixture::start(config_without_auth());
     let said = bench.open_lcp(&said);
-    let [Said::Authenticate(serial, _)] = &said[..] else {
+    let [LinkOutput::Authenticate(serial, _)] = &said[..] else {
         panic!("{said:?}")
     };
     bench.link.request_mppe(mode, keys);
@@ -23,14 +23,14 @@ fn granted(mode: Mode, keys: Option<Keys>) -> (Bench, Vec<Said>) {
 }
 
 /// A link whose CCP Configure-Request, with this identifier, is unanswered.
-fn negotiating(mode: Mode) -> (Bench, u8) {
-    let (bench, said) = granted(mode, Some(Keys::new([1; 16], [2; 16])));
-    let (id, _) = request_in(&said, CCP);
+fn negotiating(mode: Mode) -> (LinkFixture, u8) {
+    let (bench, said) = authenticated_link(mode, Some(Keys::new([1; 16], [2; 16])));
+    let (id, _) = last_request(&said, CCP);
     assert_eq!(said, [packet(CCP, REQUEST, id, &STATELESS_128)]);
     (bench, id)
 }
 
-fn open() -> Bench {
+fn open() -> LinkFixture {
     let (mut bench, id) = negotiating(Mode::Required);
     // An early IPCP request is answered only when CCP is open.
     assert_eq!(bench.input(IPCP, REQUEST, 7, &GOOD_IPCP), []);
@@ -38,19 +38,19 @@ fn open() -> Bench {
     assert_eq!(bench.link.mppe_keys(), None);
     let said = bench.input(CCP, REQUEST, 1, &STATELESS_128);
     assert_eq!(said[0], packet(CCP, ACK, 1, &STATELESS_128));
-    let (id, options) = request_in(&said, IPCP);
+    let (id, options) = last_request(&said, IPCP);
     let said = bench.input(IPCP, ACK, id, &options);
-    let [Said::Open(serial, _)] = &said[..] else {
+    let [LinkOutput::Open(serial, _)] = &said[..] else {
         panic!("{said:?}")
     };
-    bench.accepted(*serial);
+    bench.accept_commit(*serial);
     assert_eq!(bench.link.mppe_keys(), Some(&Keys::new([1; 16], [2; 16])));
     bench
 }
 
-fn has(said: &[Said], protocol: u16, code: u8) -> bool {
+fn contains_packet(said: &[LinkOutput], protocol: u16, code: u8) -> bool {
     said.iter()
-        .any(|said| matches!(said, Said::Packet(p, c, ..) if (*p, *c) == (protocol, code)))
+        .any(|said| matches!(said, LinkOutput::Packet(p, c, ..) if (*p, *c) == (protocol, code)))
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn weaker_modes_get_a_nak_and_compression_gets_a_reject() {
 
 #[test]
 fn a_refusal_ends_the_link_if_mppe_is_required_and_otherwise_starts_ipcp() {
-    let refusals: [fn(&mut Bench, u8) -> Vec<Said>; 8] = [
+    let refusals: [fn(&mut LinkFixture, u8) -> Vec<LinkOutput>; 8] = [
         |bench, id| bench.input(CCP, TERMINATE_ACK, id, &[]),
         |bench, id| bench.input(CCP, REJECT, id, &[18, 6, 0, 0, 0, 0]),
         |bench, id| bench.input(CCP, ACK, id, &[18, 6, 0, 0, 0, 0x40]),
@@ -94,18 +94,25 @@ fn a_refusal_ends_the_link_if_mppe_is_required_and_otherwise_starts_ipcp() {
         for (mode, goes_on) in [(Mode::Required, false), (Mode::Optional, true)] {
             let (mut bench, id) = negotiating(mode);
             let said = refuse(&mut bench, id);
-            assert_eq!(has(&said, IPCP, REQUEST), goes_on, "{number}: {said:?}");
-            assert!(goes_on || has(&said, LCP, TERMINATE), "{number}: {said:?}");
+            assert_eq!(
+                contains_packet(&said, IPCP, REQUEST),
+                goes_on,
+                "{number}: {said:?}"
+            );
+            assert!(
+                goes_on || contains_packet(&said, LCP, TERMINATE),
+                "{number}: {said:?}"
+            );
             assert_eq!(bench.link.mppe_status() == Status::Off, goes_on, "{number}");
         }
     }
 }
 
 #[test]
-fn a_link_that_is_closing_awaits_no_verdict() {
-    let (mut bench, said) = Bench::start(open_door());
+fn closing_link_no_longer_waits_for_the_auth_result() {
+    let (mut bench, said) = LinkFixture::start(config_without_auth());
     let said = bench.open_lcp(&said);
-    let [Said::Authenticate(serial, _)] = &said[..] else {
+    let [LinkOutput::Authenticate(serial, _)] = &said[..] else {
         panic!("{said:?}")
     };
     assert!(bench.link.awaits_verdict(*serial) && !bench.link.awaits_verdict(serial + 1));
@@ -115,14 +122,17 @@ fn a_link_that_is_closing_awaits_no_verdict() {
 
 #[test]
 fn without_keys_ccp_does_not_start() {
-    let (bench, said) = granted(Mode::Required, None);
+    let (bench, said) = authenticated_link(Mode::Required, None);
     assert!(
-        matches!(&said[..], [Said::Packet(LCP, TERMINATE, ..)]),
+        matches!(&said[..], [LinkOutput::Packet(LCP, TERMINATE, ..)]),
         "{said:?}"
     );
     assert_eq!(bench.link.mppe_status(), Status::NoKeys);
-    let (_, said) = granted(Mode::Optional, None);
-    assert!(matches!(&said[..], [Said::Packet(IPCP, REQUEST, ..)]), "{said:?}");
+    let (_, said) = authenticated_link(Mode::Optional, None);
+    assert!(
+        matches!(&said[..], [LinkOutput::Packet(IPCP, REQUEST, ..)]),
+        "{said:?}"
+    );
 }
 
 #[test]
@@ -140,28 +150,28 @@ fn a_reset_and_a_repeated_request_are_answered_and_change_nothing() {
 }
 
 #[test]
-fn a_peer_that_stops_or_restarts_ccp_loses_the_link_also_after_a_failover() {
+fn stopping_or_restarting_ccp_ends_the_link_even_after_a_failover() {
     let row = open().link.row().cloned().expect("the link is open");
     for (code, data) in [(TERMINATE, &[][..]), (REQUEST, &STATELESS_128)] {
-        let mut bench = Bench::resume(open_door(), &row, seconds(60), 2);
+        let mut bench = LinkFixture::resume(config_without_auth(), &row, seconds(60), 2);
         bench.link.resume_mppe();
         bench.link.set_data_seen();
         let said = bench.input(CCP, code, 2, data);
-        assert!(matches!(&said[..], [Said::Leave(_, Some(_))]), "{said:?}");
+        assert!(matches!(&said[..], [LinkOutput::Leave(_, Some(_))]), "{said:?}");
         assert_eq!(bench.link.mppe_status(), Status::Interrupted);
     }
 }
 
 #[test]
-fn optional_mppe_does_not_wait_long_for_a_peer_that_falls_silent() {
+fn optional_mppe_is_skipped_if_the_peer_stops_responding() {
     let (mut bench, id) = negotiating(Mode::Optional);
     bench.input(CCP, ACK, id, &STATELESS_128);
-    assert!(!has(&bench.run_until(seconds(7)), IPCP, REQUEST));
-    assert!(has(&bench.run_until(seconds(10)), IPCP, REQUEST));
+    assert!(!contains_packet(&bench.run_until(seconds(7)), IPCP, REQUEST));
+    assert!(contains_packet(&bench.run_until(seconds(10)), IPCP, REQUEST));
 }
 
 #[test]
-fn a_later_request_for_another_mode_is_not_left_unanswered() {
+fn late_ccp_request_for_another_mode_interrupts_mppe() {
     let mut bench = open();
     bench.run_until(seconds(5));
     bench.input(CCP, REQUEST, 2, &[]);

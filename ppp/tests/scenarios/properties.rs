@@ -58,8 +58,8 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 /// A link with a model of the session table, against which every output is checked.
-struct Watched {
-    bench: Bench,
+struct CheckedLink {
+    bench: LinkFixture,
     /// The committed row.
     row: Option<OpenLink>,
     /// The pending commit.
@@ -71,9 +71,9 @@ struct Watched {
     finished: bool,
 }
 
-impl Watched {
+impl CheckedLink {
     fn start(config: LinkConfig) -> Self {
-        let (bench, said) = Bench::start(config);
+        let (bench, said) = LinkFixture::start(config);
         let mut watched = Self {
             bench,
             row: None,
@@ -83,13 +83,13 @@ impl Watched {
             up: Vec::new(),
             finished: false,
         };
-        watched.look(said);
+        watched.check_outputs(said);
         watched
     }
 
-    fn take(&mut self, step: Step) {
+    fn apply_step(&mut self, step: Step) {
         let said = match step {
-            Step::Raw(octets) => self.bench.raw(&octets),
+            Step::Raw(octets) => self.bench.input_raw(&octets),
             Step::Packet(protocol, code, id, data) => self.bench.input(protocol, code, id, &data),
             Step::AckOurs(protocol) => {
                 let (id, options) = self.ours.get(&protocol).cloned().unwrap_or_default();
@@ -101,14 +101,14 @@ impl Watched {
             Step::Accept => match self.pending.take() {
                 Some((serial, row)) => {
                     self.row = row;
-                    self.bench.accepted(serial)
+                    self.bench.accept_commit(serial)
                 }
                 None => Vec::new(),
             },
             Step::Verdict(good) => match self.authentication.take() {
                 Some(serial) => self
                     .bench
-                    .verdict(serial, if good { accept_both() } else { reject(b"") }),
+                    .verdict(serial, if good { accept_dual_stack() } else { reject(b"") }),
                 None => Vec::new(),
             },
             Step::Wait(millis) => {
@@ -121,42 +121,44 @@ impl Watched {
             }
             Step::Close => self.bench.close(holdfast_ppp::Cause::Administrative),
         };
-        self.look(said);
+        self.check_outputs(said);
     }
 
-    fn look(&mut self, said: Vec<Said>) {
+    fn check_outputs(&mut self, said: Vec<LinkOutput>) {
         for said in said {
             assert!(!self.finished, "a dead link says {said:?}");
             match said {
-                Said::Packet(protocol @ (IPCP | IPV6CP), ACK, id, _) => {
-                    let open = self.held(protocol).expect("a Configure-Ack needs a row");
+                LinkOutput::Packet(protocol @ (IPCP | IPV6CP), ACK, id, _) => {
+                    let open = self.committed_ncp(protocol).expect("a Configure-Ack needs a row");
                     assert_eq!(open.request_id, id);
                 }
                 // These codes take an open protocol out of Opened, or confirm that. They must not be sent
                 // while the committed row has the protocol open.
-                Said::Packet(protocol @ (LCP | IPCP | IPV6CP), code @ (1..=6), id, data) => {
+                LinkOutput::Packet(protocol @ (LCP | IPCP | IPV6CP), code @ (1..=6), id, data) => {
                     let leaves = match protocol {
                         LCP => !self.up.is_empty() && self.row.is_some(),
-                        ncp => self.up.iter().any(|up| up.protocol() == ncp) && self.held(ncp).is_some(),
+                        ncp => {
+                            self.up.iter().any(|up| up.protocol() == ncp) && self.committed_ncp(ncp).is_some()
+                        }
                     };
                     assert!(!leaves, "code {code} of {protocol:#06x} leaves open");
                     if code == REQUEST {
                         self.ours.insert(protocol, (id, data));
                     }
                 }
-                Said::Packet(..) => {}
-                Said::Authenticate(serial, _) => self.authentication = Some(serial),
-                Said::Open(serial, row) => self.propose(serial, Some(row)),
-                Said::Leave(serial, _) => self.propose(serial, None),
-                Said::Up(ncp) => {
-                    assert!(self.held(ncp.protocol()).is_some() && !self.up.contains(&ncp));
+                LinkOutput::Packet(..) => {}
+                LinkOutput::Authenticate(serial, _) => self.authentication = Some(serial),
+                LinkOutput::Open(serial, row) => self.propose(serial, Some(row)),
+                LinkOutput::Leave(serial, _) => self.propose(serial, None),
+                LinkOutput::Up(ncp) => {
+                    assert!(self.committed_ncp(ncp.protocol()).is_some() && !self.up.contains(&ncp));
                     self.up.push(ncp);
                 }
-                Said::Down(ncp) => {
+                LinkOutput::Down(ncp) => {
                     assert!(self.up.contains(&ncp));
                     self.up.retain(|up| *up != ncp);
                 }
-                Said::Finished(_) => self.finished = true,
+                LinkOutput::Finished(_) => self.finished = true,
             }
         }
         if !self.finished {
@@ -165,7 +167,7 @@ impl Watched {
     }
 
     /// Returns the committed row's entry for a protocol.
-    fn held(&self, protocol: u16) -> Option<&OpenNcp> {
+    fn committed_ncp(&self, protocol: u16) -> Option<&OpenNcp> {
         let ncps = &self.row.as_ref()?.ncps;
         ncps.iter().find(|open| open.ncp().protocol() == protocol)
     }
@@ -181,18 +183,18 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1000))]
 
     #[test]
-    fn the_gate_holds_whatever_the_peer_does(steps in vec(step(), 0..80)) {
-        let mut watched = Watched::start(open_door());
+    fn commit_gate_holds_for_any_peer_input(steps in vec(step(), 0..80)) {
+        let mut watched = CheckedLink::start(config_without_auth());
         for step in steps {
-            watched.take(step);
+            watched.apply_step(step);
         }
     }
 
     #[test]
-    fn the_gate_holds_on_an_open_link_born_from_its_row(steps in vec(step(), 0..40), seed in any::<u64>()) {
-        let (_, row) = Bench::open_with(open_door(), accept_both());
-        let bench = Bench::resume(open_door(), &row, seconds(1), seed);
-        let mut watched = Watched {
+    fn commit_gate_holds_on_a_restored_link(steps in vec(step(), 0..40), seed in any::<u64>()) {
+        let (_, row) = LinkFixture::open_with(config_without_auth(), accept_dual_stack());
+        let bench = LinkFixture::resume(config_without_auth(), &row, seconds(1), seed);
+        let mut watched = CheckedLink {
             bench,
             row: Some(row),
             pending: None,
@@ -202,7 +204,7 @@ proptest! {
             finished: false,
         };
         for step in steps {
-            watched.take(step);
+            watched.apply_step(step);
         }
     }
 
@@ -223,7 +225,7 @@ proptest! {
             authen_id,
             authen_response: authen[2].clone().map(Secret::new),
         };
-        let (_, said) = Bench::start_with(LinkConfig::default(), Some(&proxy));
+        let (_, said) = LinkFixture::start_with(LinkConfig::default(), Some(&proxy));
         prop_assert_eq!(said.len(), 1);
     }
 
@@ -232,10 +234,10 @@ proptest! {
         frames in vec(vec(any::<u8>(), 0..60), 0..20),
         method in prop_oneof![Just(AuthMethod::Pap), Just(AuthMethod::ChapMd5), Just(AuthMethod::MsChapV2)],
     ) {
-        let (mut bench, said) = Bench::start(LinkConfig { auth: vec![method], ..LinkConfig::default() });
+        let (mut bench, said) = LinkFixture::start(LinkConfig { auth: vec![method], ..LinkConfig::default() });
         bench.open_lcp(&said);
         for frame in frames {
-            bench.raw(&frame);
+            bench.input_raw(&frame);
             bench.verdict(2, Verdict::Reject { message: frame, ms_chap_error: None });
         }
     }

@@ -42,18 +42,18 @@ fn pap() -> Proxy {
     }
 }
 
-fn is_lcp_request(said: &[Said]) -> bool {
-    matches!(said, [Said::Packet(LCP, REQUEST, ..)])
+fn is_lcp_request(said: &[LinkOutput]) -> bool {
+    matches!(said, [LinkOutput::Packet(LCP, REQUEST, ..)])
 }
 
 #[test]
-fn what_the_lac_has_done_stands_and_the_answer_has_the_identifier_of_the_lac() {
+fn proxy_data_is_accepted_and_the_reply_uses_the_proxy_identifier() {
     for (proxy, method, answer) in [
         (chap(), AuthMethod::ChapMd5, packet(CHAP, 3, 7, b"")),
         (pap(), AuthMethod::Pap, packet(PAP, 2, 3, b"\0")),
     ] {
-        let (mut bench, said) = Bench::start_with(config(), Some(&proxy));
-        let [Said::Authenticate(serial, request)] = &said[..] else {
+        let (mut bench, said) = LinkFixture::start_with(config(), Some(&proxy));
+        let [LinkOutput::Authenticate(serial, request)] = &said[..] else {
             panic!("{said:?}")
         };
         assert_eq!(
@@ -63,10 +63,10 @@ fn what_the_lac_has_done_stands_and_the_answer_has_the_identifier_of_the_lac() {
         assert!(request.verify(&Secret::new(*b"secret")).is_some());
         let said = bench.verdict(*serial, accept());
         assert_eq!(said[0], answer);
-        let (id, options) = request_in(&said, IPCP);
+        let (id, options) = last_request(&said, IPCP);
         bench.input(IPCP, ACK, id, &options);
         let said = bench.input(IPCP, REQUEST, 1, &GOOD_IPCP);
-        let [Said::Open(_, row)] = &said[..] else {
+        let [LinkOutput::Open(_, row)] = &said[..] else {
             panic!("{said:?}")
         };
         assert_eq!((row.local_magic, row.peer_magic), (0xaabb_ccdd, PEER_MAGIC));
@@ -79,13 +79,13 @@ fn what_the_lac_has_done_stands_and_the_answer_has_the_identifier_of_the_lac() {
 
 #[test]
 fn echoes_carry_the_magic_that_the_lac_agreed_on() {
-    let (mut bench, _) = Bench::start_with(config(), Some(&chap()));
+    let (mut bench, _) = LinkFixture::start_with(config(), Some(&chap()));
     let said = bench.input(LCP, ECHO, 1, &PEER_MAGIC.to_be_bytes());
     assert_eq!(said, [packet(LCP, ECHO_REPLY, 1, &[0xaa, 0xbb, 0xcc, 0xdd])]);
 }
 
 #[test]
-fn s_132_proxy_lcp_that_does_not_parse_or_fit_is_renegotiated() {
+fn s_132_malformed_or_unacceptable_proxy_lcp_is_renegotiated() {
     let with = |sent: &[u8], received: &[u8]| Proxy {
         last_sent: Some(sent.to_vec()),
         last_received: Some(received.to_vec()),
@@ -132,7 +132,7 @@ fn s_132_proxy_lcp_that_does_not_parse_or_fit_is_renegotiated() {
             with(&[&[1, 4, 0x23, 0x28], &SENT_CHAP[4..]].concat(), &PEER_OPTIONS),
         ),
     ] {
-        let (bench, said) = Bench::start_with(config(), Some(&proxy));
+        let (bench, said) = LinkFixture::start_with(config(), Some(&proxy));
         assert!(is_lcp_request(&said), "{why}: {said:?}");
         assert_eq!(bench.counts, [Counter::ProxyLcpRefused], "{why}");
     }
@@ -140,7 +140,7 @@ fn s_132_proxy_lcp_that_does_not_parse_or_fit_is_renegotiated() {
 
 // The test is long because it is a table of defects and the AVPs that have them.
 #[test]
-fn s_133_proxy_authentication_that_is_not_complete_is_done_again() {
+fn s_133_incomplete_proxy_authentication_triggers_a_new_challenge() {
     for (why, proxy) in [
         (
             "no challenge",
@@ -206,28 +206,31 @@ fn s_133_proxy_authentication_that_is_not_complete_is_done_again() {
             },
         ),
     ] {
-        let (bench, said) = Bench::start_with(config(), Some(&proxy));
-        assert!(matches!(said[..], [Said::Packet(CHAP, 1, ..)]), "{why}: {said:?}");
+        let (bench, said) = LinkFixture::start_with(config(), Some(&proxy));
+        assert!(
+            matches!(said[..], [LinkOutput::Packet(CHAP, 1, ..)]),
+            "{why}: {said:?}"
+        );
         assert_eq!(bench.counts, [Counter::ProxyAuthRefused], "{why}");
     }
 }
 
 #[test]
-fn s_134_proxy_authentication_of_type_none_authenticates_nobody() {
+fn s_134_proxy_authen_type_none_does_not_authenticate_the_peer() {
     let none = Proxy {
         authen_type: Some(4),
         ..chap()
     };
-    let (_, said) = Bench::start_with(config(), Some(&none));
-    assert!(matches!(said[..], [Said::Packet(CHAP, 1, ..)]), "{said:?}");
+    let (_, said) = LinkFixture::start_with(config(), Some(&none));
+    assert!(matches!(said[..], [LinkOutput::Packet(CHAP, 1, ..)]), "{said:?}");
 
     // If the configuration requires no authentication, the user name from the LAC is ignored.
     let open = Proxy {
         last_sent: Some([&SENT_CHAP[..4], &SENT_CHAP[9..]].concat()),
         ..none
     };
-    let (_, said) = Bench::start_with(open_door(), Some(&open));
-    let [Said::Authenticate(_, request)] = &said[..] else {
+    let (_, said) = LinkFixture::start_with(config_without_auth(), Some(&open));
+    let [LinkOutput::Authenticate(_, request)] = &said[..] else {
         panic!("{said:?}")
     };
     assert_eq!(
@@ -237,8 +240,8 @@ fn s_134_proxy_authentication_of_type_none_authenticates_nobody() {
 }
 
 #[test]
-fn without_the_word_of_policy_nothing_stands() {
-    let (_, said) = Bench::start_with(
+fn proxy_data_is_ignored_unless_accept_proxy_is_set() {
+    let (_, said) = LinkFixture::start_with(
         LinkConfig {
             accept_proxy: false,
             ..config()
@@ -249,14 +252,14 @@ fn without_the_word_of_policy_nothing_stands() {
 }
 
 #[test]
-fn a_client_that_starts_anew_is_negotiated_with_from_scratch() {
-    let (mut bench, said) = Bench::start_with(config(), Some(&chap()));
-    let [Said::Authenticate(serial, _)] = said[..] else {
+fn lcp_restart_by_the_client_discards_the_proxy_data() {
+    let (mut bench, said) = LinkFixture::start_with(config(), Some(&chap()));
+    let [LinkOutput::Authenticate(serial, _)] = said[..] else {
         panic!("{said:?}")
     };
     let said = bench.input(LCP, REQUEST, 9, &PEER_OPTIONS);
-    let (id, options) = request_in(&said, LCP);
+    let (id, options) = last_request(&said, LCP);
     let said = bench.input(LCP, ACK, id, &options);
-    assert!(matches!(said[..], [Said::Packet(CHAP, 1, ..)]), "{said:?}");
+    assert!(matches!(said[..], [LinkOutput::Packet(CHAP, 1, ..)]), "{said:?}");
     assert_eq!(bench.verdict(serial, accept()), []);
 }

@@ -14,20 +14,20 @@ use holdfast_ppp_client::Client;
 
 use crate::fixture::{ACK, IPCP, IPV6CP, LCP, REJECT, REQUEST, ipcp_config, ipv6cp_config, seconds};
 
-const LINE: Duration = Duration::from_millis(10);
-const RADIUS: Duration = Duration::from_millis(50);
+const LINE_DELAY: Duration = Duration::from_millis(10);
+const RADIUS_DELAY: Duration = Duration::from_millis(50);
 
 /// Decides whether a frame is lost.
 pub type Loss = Box<dyn FnMut(&[u8]) -> bool>;
 
-enum Happening {
+enum ScheduledEvent {
     ToServer(Vec<u8>),
     ToClient(Vec<u8>),
     Verdict(u32, Verdict),
     Accepted(u32, Option<Box<OpenLink>>),
 }
 
-pub struct World {
+pub struct Simulation {
     pub link: Link,
     pub client: Client,
     pub now: Duration,
@@ -46,11 +46,11 @@ pub struct World {
     ups: u32,
     config: Arc<LinkConfig>,
     seeds: u64,
-    happenings: BTreeMap<(Duration, u64), Happening>,
+    happenings: BTreeMap<(Duration, u64), ScheduledEvent>,
     serial: u64,
 }
 
-impl World {
+impl Simulation {
     pub fn new(config: LinkConfig) -> Self {
         let config = Arc::new(config);
         Self {
@@ -73,16 +73,20 @@ impl World {
         }
     }
 
-    fn after(&mut self, delay: Duration, happening: Happening) {
+    fn schedule(&mut self, delay: Duration, happening: ScheduledEvent) {
         self.serial += 1;
         self.happenings.insert((self.now + delay, self.serial), happening);
     }
 
     /// Simulates a process restart or a failover. Pending commits and authentication results are lost.
-    pub fn reborn(&mut self) {
+    pub fn restart_link(&mut self) {
         self.seeds += 1;
-        self.happenings
-            .retain(|_, happening| matches!(happening, Happening::ToServer(_) | Happening::ToClient(_)));
+        self.happenings.retain(|_, happening| {
+            matches!(
+                happening,
+                ScheduledEvent::ToServer(_) | ScheduledEvent::ToClient(_)
+            )
+        });
         self.link = match &self.row {
             Some(row) => Link::resume(self.now, self.config.clone(), row, self.seeds),
             None => Link::start(self.now, self.config.clone(), None, self.seeds),
@@ -121,10 +125,10 @@ impl World {
             .filter(|first| first.key().0 <= self.now)
         {
             match first.remove() {
-                Happening::ToServer(octets) => self.link.handle_input(self.now, &octets),
-                Happening::ToClient(octets) => self.client.handle_input(self.now, &octets),
-                Happening::Verdict(serial, verdict) => self.link.verdict(self.now, serial, verdict),
-                Happening::Accepted(serial, row) => {
+                ScheduledEvent::ToServer(octets) => self.link.handle_input(self.now, &octets),
+                ScheduledEvent::ToClient(octets) => self.client.handle_input(self.now, &octets),
+                ScheduledEvent::Verdict(serial, verdict) => self.link.verdict(self.now, serial, verdict),
+                ScheduledEvent::Accepted(serial, row) => {
                     self.row = row;
                     self.link.commit_accepted(self.now, serial);
                 }
@@ -141,11 +145,11 @@ impl World {
     /// Handles the outputs of both sides, and checks the commit gate.
     fn exchange(&mut self) {
         while let Some(output) = self.link.poll_output() {
-            self.obey(output);
+            self.handle_output(output);
         }
         for octets in std::mem::take(&mut self.client.out) {
             if !(self.lose)(&octets) {
-                self.after(LINE, Happening::ToServer(octets));
+                self.schedule(LINE_DELAY, ScheduledEvent::ToServer(octets));
             }
         }
         if self.client.ups > self.ups {
@@ -157,12 +161,12 @@ impl World {
         }
     }
 
-    fn obey(&mut self, output: Output) {
+    fn handle_output(&mut self, output: Output) {
         match output {
             Output::Frame(octets) => {
                 self.check_frame(&octets);
                 if !(self.lose)(&octets) {
-                    self.after(LINE, Happening::ToClient(octets));
+                    self.schedule(LINE_DELAY, ScheduledEvent::ToClient(octets));
                 }
             }
             Output::Authenticate { serial, request } => {
@@ -186,7 +190,7 @@ impl World {
                         ms_chap_error: None,
                     },
                 };
-                self.after(RADIUS, Happening::Verdict(serial, verdict));
+                self.schedule(RADIUS_DELAY, ScheduledEvent::Verdict(serial, verdict));
             }
             Output::Commit { serial, transition } => {
                 let row = match transition {
@@ -194,7 +198,7 @@ impl World {
                     Transition::Leave { .. } => None,
                 };
                 if let Some(delay) = self.commit_delay {
-                    self.after(delay, Happening::Accepted(serial, row));
+                    self.schedule(delay, ScheduledEvent::Accepted(serial, row));
                 }
             }
             Output::Up(Ncp::Ipcp) => self.up = true,

@@ -11,7 +11,7 @@ use super::Context;
 use super::fault::{Fault, FaultKind};
 use super::hiding::{HidingError, unhide};
 use super::raw::{Avp, Avps, Truncated};
-use super::spec::{Misfit, spec, v3_spec};
+use super::spec::{FormatError, spec, v3_spec};
 use super::vendor::{MAX_VENDOR_AVPS, VendorAvp};
 use crate::iana::attribute::{
     ASSIGNED_SESSION_ID, ASSIGNED_TUNNEL_ID, MESSAGE_TYPE, PPP_DISCONNECT_CAUSE, RANDOM_VECTOR,
@@ -122,25 +122,29 @@ impl<'a> Attributes<'a> {
             (_, _) => None,
         };
         let Some(spec) = known else {
-            return when(avp.mandatory, unknown);
+            return fail_if_mandatory(avp.mandatory, unknown);
         };
         let attribute = spec.attribute;
         if avp.hidden && !spec.hideable {
-            return when(avp.mandatory, FaultKind::HiddenForbidden { attribute });
+            return fail_if_mandatory(avp.mandatory, FaultKind::HiddenForbidden { attribute });
         }
-        let value = match self.open(avp, context) {
+        let value = match self.unhide_value(avp, context) {
             Ok(value) => value,
-            Err(reason) => return when(avp.mandatory, FaultKind::Hidden { attribute, reason }),
+            Err(reason) => return fail_if_mandatory(avp.mandatory, FaultKind::Hidden { attribute, reason }),
         };
         match spec.shape.check(&value) {
-            Ok(()) => self.file(attribute, avp, value),
-            Err(Misfit::Length) => return when(avp.mandatory, FaultKind::Length { attribute }),
-            Err(Misfit::Value) => return when(avp.mandatory, FaultKind::Value { attribute }),
+            Ok(()) => self.store_avp(attribute, avp, value),
+            Err(FormatError::Length) => {
+                return fail_if_mandatory(avp.mandatory, FaultKind::Length { attribute });
+            }
+            Err(FormatError::Value) => {
+                return fail_if_mandatory(avp.mandatory, FaultKind::Value { attribute });
+            }
         }
         Ok(())
     }
 
-    fn file(&mut self, attribute: u16, avp: &Avp<'a>, value: Cow<'a, [u8]>) {
+    fn store_avp(&mut self, attribute: u16, avp: &Avp<'a>, value: Cow<'a, [u8]>) {
         match attribute {
             MESSAGE_TYPE => {}
             _ if avp.vendor == VENDOR_CISCO => self.cisco.push((attribute, value)),
@@ -155,8 +159,8 @@ impl<'a> Attributes<'a> {
         let Avp {
             vendor, attribute, ..
         } = *avp;
-        match self.open(avp, context) {
-            Err(_) => when(avp.mandatory, FaultKind::UnknownMandatory { vendor, attribute }),
+        match self.unhide_value(avp, context) {
+            Err(_) => fail_if_mandatory(avp.mandatory, FaultKind::UnknownMandatory { vendor, attribute }),
             Ok(value) => {
                 if self.vendor.len() < MAX_VENDOR_AVPS {
                     self.vendor.push(VendorAvp {
@@ -170,7 +174,7 @@ impl<'a> Attributes<'a> {
         }
     }
 
-    fn open(&self, avp: &Avp<'a>, context: &Context<'_>) -> Result<Cow<'a, [u8]>, HidingError> {
+    fn unhide_value(&self, avp: &Avp<'a>, context: &Context<'_>) -> Result<Cow<'a, [u8]>, HidingError> {
         if !avp.hidden {
             return Ok(Cow::Borrowed(avp.value));
         }
@@ -259,12 +263,16 @@ impl<'a> Attributes<'a> {
     }
 
     /// Fails for a missing required attribute, except in permissive mode, which uses the default value.
-    pub(crate) fn expected<T: Default>(&self, attribute: u16, value: Option<T>) -> Result<T, Fault> {
+    pub(crate) fn required_unless_permissive<T: Default>(
+        &self,
+        attribute: u16,
+        value: Option<T>,
+    ) -> Result<T, Fault> {
         self.required(attribute, value.or_else(|| self.permissive.then(T::default)))
     }
 
-    pub(crate) fn expected_u32(&self, attribute: u16) -> Result<u32, Fault> {
-        self.expected(attribute, self.u32(attribute))
+    pub(crate) fn required_u32_unless_permissive(&self, attribute: u16) -> Result<u32, Fault> {
+        self.required_unless_permissive(attribute, self.u32(attribute))
     }
 
     pub(crate) fn tunnel_id(&self) -> Option<TunnelId> {
@@ -284,6 +292,6 @@ impl<'a> Attributes<'a> {
     }
 }
 
-fn when(mandatory: bool, kind: FaultKind) -> Result<(), FaultKind> {
+fn fail_if_mandatory(mandatory: bool, kind: FaultKind) -> Result<(), FaultKind> {
     if mandatory { Err(kind) } else { Ok(()) }
 }

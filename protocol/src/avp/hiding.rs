@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn vectors_are_unhidden() {
+    fn unhiding_matches_the_test_vectors() {
         let secret = Secret::new("tunnel-secret");
         let cases = [
             (9, octets("1234"), "d69c0280"),
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn vectors_without_padding_are_hidden() {
+    fn hiding_without_padding_matches_the_test_vectors() {
         let secret = Secret::new("tunnel-secret");
         assert_eq!(
             hide(9, &[0x12, 0x34], 0, &secret, &RANDOM_VECTOR),
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn s_63_a_wrong_secret_shows_in_the_length() {
+    fn s_63_wrong_secret_is_detected_by_an_invalid_length() {
         let hidden = hide(9, &[0x12, 0x34], 0, &Secret::new("one"), &RANDOM_VECTOR);
         assert_eq!(
             unhide(9, &hidden, &Secret::new("two"), &RANDOM_VECTOR),

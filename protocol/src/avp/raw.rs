@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn octets_and_value_both_ways() {
+    fn avp_round_trips() {
         let octets = [0x80, 0x08, 0x00, 0x00, 0x00, 0x09, 0x10, 0x01];
         let avp = Avp {
             mandatory: true,
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn s_50_lengths_below_six_end_the_walk() {
+    fn s_50_length_below_six_stops_parsing() {
         for length in 0..6 {
             let octets = [0x80, length, 0, 0, 0, 9, 0x10, 0x01, 0x80, 0x06, 0, 0, 0, 39];
             assert_eq!(Avps::new(&octets).collect::<Vec<_>>(), [Err(Truncated::Length)]);
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn s_51_s_52_what_runs_past_the_end_or_is_left_over_ends_the_walk() {
+    fn s_51_s_52_overlong_avp_or_trailing_octets_stop_parsing() {
         assert_eq!(
             Avps::new(&[0x80, 9, 0, 0, 0, 9, 0x10, 0x01]).collect::<Vec<_>>(),
             [Err(Truncated::Length)]

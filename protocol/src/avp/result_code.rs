@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn s_68_short_form_and_odd_text_are_accepted_and_escaped() {
+    fn s_68_short_form_and_non_utf8_text_are_accepted_and_escaped() {
         assert_eq!(ResultCode::from_value(&[0, 3]), Some(ResultCode::new(3)));
         let odd = ResultCode::from_value(&[0, 2, 0, 6, 0xff, b'x', 0x1b]).expect("long enough");
         assert_eq!(format!("{odd:?}"), r#"2/6 "\xffx\x1b""#);

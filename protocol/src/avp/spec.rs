@@ -5,7 +5,7 @@ use crate::iana::attribute::*;
 
 /// The valid format of an AVP's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Shape {
+pub(crate) enum ValueFormat {
     /// This many octets.
     Exactly(usize),
     /// This many octets or more.
@@ -18,13 +18,13 @@ pub(crate) enum Shape {
 
 /// Why a value does not match its format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Misfit {
+pub(crate) enum FormatError {
     Length,
     Value,
 }
 
-impl Shape {
-    pub(crate) fn check(self, value: &[u8]) -> Result<(), Misfit> {
+impl ValueFormat {
+    pub(crate) fn check(self, value: &[u8]) -> Result<(), FormatError> {
         let fits = match self {
             Self::Exactly(len) => value.len() == len,
             Self::AtLeast(len) => value.len() >= len,
@@ -32,10 +32,10 @@ impl Shape {
             Self::ResultCode => value.len() == 2 || value.len() >= 4,
         };
         if !fits {
-            return Err(Misfit::Length);
+            return Err(FormatError::Length);
         }
         if self == Self::NonZero && value == [0, 0] {
-            return Err(Misfit::Value);
+            return Err(FormatError::Value);
         }
         Ok(())
     }
@@ -43,16 +43,16 @@ impl Shape {
 
 /// The rules for one attribute type.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Spec {
+pub(crate) struct AvpSpec {
     pub(crate) attribute: u16,
     /// The M bit to set when sending.
     pub(crate) mandatory: bool,
     pub(crate) hideable: bool,
-    pub(crate) shape: Shape,
+    pub(crate) shape: ValueFormat,
 }
 
-const fn row(attribute: u16, m: u8, h: char, shape: Shape) -> Spec {
-    Spec {
+const fn row(attribute: u16, m: u8, h: char, shape: ValueFormat) -> AvpSpec {
+    AvpSpec {
         attribute,
         mandatory: m == 1,
         hideable: h == 'y',
@@ -60,10 +60,10 @@ const fn row(attribute: u16, m: u8, h: char, shape: Shape) -> Spec {
     }
 }
 
-use Shape::{AtLeast, Exactly, NonZero, ResultCode};
+use ValueFormat::{AtLeast, Exactly, NonZero, ResultCode};
 
 /// Sorted by attribute.
-const TABLE: &[Spec] = &[
+const TABLE: &[AvpSpec] = &[
     row(MESSAGE_TYPE, 1, 'n', Exactly(2)),
     row(RESULT_CODE, 1, 'n', ResultCode),
     row(PROTOCOL_VERSION, 1, 'n', Exactly(2)),
@@ -108,7 +108,7 @@ const TABLE: &[Spec] = &[
 ];
 
 /// The AVPs that L2TPv3 adds or changes (RFC 3931 §5.4). `mandatory` is not used.
-const V3_TABLE: &[Spec] = {
+const V3_TABLE: &[AvpSpec] = {
     use crate::v3::iana::attribute::*;
     &[
         // The RFC's text and its figure disagree about the length.
@@ -133,7 +133,7 @@ const V3_TABLE: &[Spec] = {
 };
 
 /// Returns the rules for an attribute in an L2TPv3 message. Peers also send L2TPv2 attributes there.
-pub(crate) fn v3_spec(attribute: u16) -> Option<&'static Spec> {
+pub(crate) fn v3_spec(attribute: u16) -> Option<&'static AvpSpec> {
     V3_TABLE
         .iter()
         .find(|spec| spec.attribute == attribute)
@@ -141,7 +141,7 @@ pub(crate) fn v3_spec(attribute: u16) -> Option<&'static Spec> {
 }
 
 /// Returns the rules for an attribute of vendor 0.
-pub(crate) fn spec(attribute: u16) -> Option<&'static Spec> {
+pub(crate) fn spec(attribute: u16) -> Option<&'static AvpSpec> {
     let row = TABLE
         .binary_search_by_key(&attribute, |spec| spec.attribute)
         .ok()?;
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn s_64_what_must_not_be_hidden() {
+    fn s_64_attributes_that_must_not_be_hidden() {
         let open: Vec<_> = TABLE
             .iter()
             .filter(|spec| !spec.hideable)

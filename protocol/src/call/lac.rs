@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cell_of_idle() {
+    fn transitions_from_idle() {
         let clean = (CleanUp, Idle);
         let none = (Nothing, Idle);
         assert_eq!(
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cell_of_wait_tunnel() {
+    fn transitions_from_wait_tunnel() {
         let none = (Nothing, WaitTunnel);
         let expected = [
             none,
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cell_of_wait_reply() {
+    fn transitions_from_wait_reply() {
         let cdn = (SendCdn, Idle);
         let clean = (CleanUp, Idle);
         let none = (Nothing, WaitReply);
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cell_of_established() {
+    fn transitions_from_established() {
         let cdn = (SendCdn, Idle);
         let none = (Nothing, Established);
         assert_eq!(
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cell_of_the_state_of_an_lns() {
+    fn lns_only_state_always_cleans_up() {
         assert_eq!(row(WaitConnect), [(CleanUp, Idle); 10]);
     }
 }

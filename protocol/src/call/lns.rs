@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cell_of_idle() {
+    fn transitions_from_idle() {
         let cdn = (SendCdn, Idle);
         let clean = (CleanUp, Idle);
         let none = (Nothing, Idle);
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cell_of_wait_connect() {
+    fn transitions_from_wait_connect() {
         let cdn = (SendCdn, Idle);
         let none = (Nothing, WaitConnect);
         assert_eq!(
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cell_of_established() {
+    fn transitions_from_established() {
         let cdn = (SendCdn, Idle);
         let none = (Nothing, Established);
         assert_eq!(
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cell_of_the_states_of_a_lac() {
+    fn lac_only_states_always_clean_up() {
         for state in [WaitTunnel, WaitReply] {
             assert_eq!(row(state), [(CleanUp, Idle); 10]);
         }

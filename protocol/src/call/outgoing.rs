@@ -14,7 +14,7 @@ use super::{CallAction as Action, CallInput as Input, CallState as State, unexpe
 /// | wait-cs-answer, established | failure, line drop or close | send CDN, clean up | idle |
 /// | wait-cs-answer, established | OCRQ, OCRP, OCCN | send CDN, clean up | idle |
 /// | wait-cs-answer, established | CDN | clean up | idle |
-pub(super) fn at_lac(state: State, input: Input) -> (Action, State) {
+pub(super) fn lac_transition(state: State, input: Input) -> (Action, State) {
     match (state, input) {
         (State::Idle, Input::RequestAcceptable) => (Action::SendReply, State::WaitConnect),
         (State::Idle, Input::RequestRefused | Input::Reply | Input::ReplyRefused) => DISCONNECT,
@@ -44,7 +44,7 @@ pub(super) fn at_lac(state: State, input: Input) -> (Action, State) {
 /// | established | OCRQ, OCRP, OCCN | send CDN, clean up | idle |
 /// | wait-reply, wait-connect, established | CDN | clean up | idle |
 /// | wait-reply, wait-connect, established | local close | send CDN, clean up | idle |
-pub(super) fn at_lns(state: State, input: Input) -> (Action, State) {
+pub(super) fn lns_transition(state: State, input: Input) -> (Action, State) {
     match (state, input) {
         (State::Idle, Input::Dial) => (Action::Nothing, State::WaitTunnel),
         (State::Idle, Input::Reply | Input::ReplyRefused | Input::Cdn) => CLEAN_UP,
@@ -88,27 +88,47 @@ mod tests {
     }
 
     #[test]
-    fn every_cell_at_the_lac() {
+    fn lac_transitions_match_the_table() {
         use {Action::*, State::*};
-        assert_row(at_lac, Idle, b">DDDccc----", Some((SendReply, WaitConnect)));
         assert_row(
-            at_lac,
+            lac_transition,
+            Idle,
+            b">DDDccc----",
+            Some((SendReply, WaitConnect)),
+        );
+        assert_row(
+            lac_transition,
             WaitConnect,
             b"DDDDDDcD-->",
             Some((SendConnected, Established)),
         );
-        assert_row(at_lac, Established, b"DDDDDDcD---", None);
-        assert_row(at_lac, WaitTunnel, b"ccccccccccc", None);
-        assert_row(at_lac, WaitReply, b"ccccccccccc", None);
+        assert_row(lac_transition, Established, b"DDDDDDcD---", None);
+        assert_row(lac_transition, WaitTunnel, b"ccccccccccc", None);
+        assert_row(lac_transition, WaitReply, b"ccccccccccc", None);
     }
 
     #[test]
-    fn every_cell_at_the_lns() {
+    fn lns_transitions_match_the_table() {
         use {Action::*, State::*};
-        assert_row(at_lns, Idle, b"--ccccc->--", Some((Nothing, WaitTunnel)));
-        assert_row(at_lns, WaitTunnel, b"-------c->-", Some((SendRequest, WaitReply)));
-        assert_row(at_lns, WaitReply, b"DD>DDDcD---", Some((Nothing, WaitConnect)));
-        assert_row(at_lns, WaitConnect, b"DDDD>DcD---", Some((Connect, Established)));
-        assert_row(at_lns, Established, b"DDDDDDcD---", None);
+        assert_row(lns_transition, Idle, b"--ccccc->--", Some((Nothing, WaitTunnel)));
+        assert_row(
+            lns_transition,
+            WaitTunnel,
+            b"-------c->-",
+            Some((SendRequest, WaitReply)),
+        );
+        assert_row(
+            lns_transition,
+            WaitReply,
+            b"DD>DDDcD---",
+            Some((Nothing, WaitConnect)),
+        );
+        assert_row(
+            lns_transition,
+            WaitConnect,
+            b"DDDD>DcD---",
+            Some((Connect, Established)),
+        );
+        assert_row(lns_transition, Established, b"DDDDDDcD---", None);
     }
 }

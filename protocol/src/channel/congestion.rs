@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slow_start_then_avoidance_then_the_peers_window() {
+    fn window_follows_slow_start_and_avoidance_up_to_the_peer_limit() {
         let mut congestion = Congestion::new(8);
         congestion.acknowledged(7);
         assert_eq!(congestion.window(), 8);
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_loss_at_window_one_keeps_one() {
+    fn window_never_falls_below_one() {
         let mut congestion = Congestion::new(1);
         congestion.lost();
         assert_eq!((congestion.window(), congestion.threshold), (1, 1));

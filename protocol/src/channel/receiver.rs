@@ -10,7 +10,7 @@ use crate::ids::SessionId;
 use crate::sequence::{distance, is_before};
 
 /// A message that arrived before its predecessors.
-pub(crate) struct Early {
+pub(crate) struct OutOfOrderMessage {
     ns: u16,
     pub(crate) session: Option<SessionId>,
     pub(crate) body: Box<[u8]>,
@@ -28,7 +28,7 @@ pub(super) struct Receiver {
     repeat: bool,
     /// The local receive window in messages, which also bounds `early`.
     window: u16,
-    early: Vec<Early>,
+    early: Vec<OutOfOrderMessage>,
 }
 
 impl Receiver {
@@ -76,7 +76,7 @@ impl Receiver {
             return Ok(Delivery::Deliver);
         }
         if self.early.iter().all(|early| early.ns != ns) {
-            self.early.push(Early {
+            self.early.push(OutOfOrderMessage {
                 ns,
                 session,
                 body: body.into(),
@@ -86,7 +86,7 @@ impl Receiver {
     }
 
     /// Removes the buffered message that is now next in sequence, and advances the expected Ns.
-    pub(super) fn next_early(&mut self) -> Option<Early> {
+    pub(super) fn next_buffered(&mut self) -> Option<OutOfOrderMessage> {
         let index = self.early.iter().position(|early| early.ns == self.received)?;
         self.received = self.received.wrapping_add(1);
         Some(self.early.swap_remove(index))
@@ -115,7 +115,7 @@ impl Receiver {
         self.repeat = true;
     }
 
-    pub(super) fn owes_acknowledgement(&self) -> bool {
+    pub(super) fn has_pending_ack(&self) -> bool {
         self.repeat || self.acknowledged != self.accepted
     }
 
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn s_31_an_early_message_is_kept_once_however_often_it_comes() {
+    fn s_31_out_of_order_duplicates_are_buffered_only_once() {
         let mut receiver = Receiver::new(4, 0);
         for _ in 0..100 {
             for ns in 1..4 {
@@ -154,7 +154,7 @@ mod tests {
         }
         assert_eq!(receiver.early.len(), 3);
         assert_eq!(receiver.receive(0, None, &[0]), Ok(Delivery::Deliver));
-        while receiver.next_early().is_some() {}
+        while receiver.next_buffered().is_some() {}
         assert_eq!((receiver.received(), receiver.early.len()), (4, 0));
     }
 }

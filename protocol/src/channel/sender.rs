@@ -13,7 +13,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::Timing;
+use super::RetransmitTiming;
 use super::congestion::Congestion;
 use crate::avp::message_type;
 use crate::header::{CONTROL_HEADER_LEN, ControlHeader};
@@ -25,7 +25,7 @@ pub(super) const SEND_QUEUE_MESSAGES: usize = 4096;
 
 /// The peer did not acknowledge a message after all retransmissions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct NoAnswer;
+pub(crate) struct RetransmitsExhausted;
 
 pub(super) struct Sender {
     oldest: u16,
@@ -138,7 +138,7 @@ impl Sender {
 
     /// Processes the peer's Nr. Returns whether it acknowledged anything new. An Nr outside the sent range is
     /// ignored.
-    pub(super) fn acknowledge(&mut self, now: Duration, nr: u16, timing: &Timing) -> bool {
+    pub(super) fn acknowledge(&mut self, now: Duration, nr: u16, timing: &RetransmitTiming) -> bool {
         let count = distance(nr, self.oldest);
         if count == 0 || count > distance(self.highest, self.oldest) {
             return false;
@@ -156,12 +156,12 @@ impl Sender {
     }
 
     /// Returns the next message that may be sent, with its Nr set to `nr`.
-    pub(super) fn poll(&mut self, now: Duration, nr: u16, timing: &Timing) -> Option<Vec<u8>> {
+    pub(super) fn poll(&mut self, now: Duration, nr: u16, timing: &RetransmitTiming) -> Option<Vec<u8>> {
         let index = distance(self.next, self.oldest);
         if index >= self.congestion.window() || index >= distance(self.released, self.oldest) {
             return None;
         }
-        if self.awaits_its_reply(index.into()) {
+        if self.is_occn_with_unacked_ocrp(index.into()) {
             return None;
         }
         let mut octets = self.queue[usize::from(index)].to_vec();
@@ -178,7 +178,7 @@ impl Sender {
 
     /// Whether this message is an OCCN whose OCRP is unacknowledged. RFC 2661 lets it follow at once, but
     /// some peers keep only the newest message that they have received, and would miss the OCRP.
-    fn awaits_its_reply(&self, index: usize) -> bool {
+    fn is_occn_with_unacked_ocrp(&self, index: usize) -> bool {
         session_of(MessageType::Occn, &self.queue[index]).is_some_and(|session| {
             self.queue
                 .range(..index)
@@ -190,13 +190,17 @@ impl Sender {
         self.due
     }
 
-    pub(super) fn handle_timeout(&mut self, now: Duration, timing: &Timing) -> Result<(), NoAnswer> {
+    pub(super) fn handle_timeout(
+        &mut self,
+        now: Duration,
+        timing: &RetransmitTiming,
+    ) -> Result<(), RetransmitsExhausted> {
         if self.due.is_none_or(|due| now < due) {
             return Ok(());
         }
         if self.retransmissions >= timing.max_retransmits {
             self.due = None;
-            return Err(NoAnswer);
+            return Err(RetransmitsExhausted);
         }
         self.retransmissions += 1;
         self.congestion.lost();

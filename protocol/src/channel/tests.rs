@@ -6,7 +6,7 @@ use super::*;
 use crate::header::{ControlPacket, Packet, decode};
 use crate::message::Message;
 
-const TIMING: Timing = Timing {
+const TIMING: RetransmitTiming = RetransmitTiming {
     first: Duration::from_secs(1),
     cap: Duration::from_secs(8),
     max_retransmits: 5,
@@ -18,7 +18,7 @@ fn channel(own_window: u16, peer_window: u16) -> Channel {
 }
 
 /// Returns a channel that has received and committed `received` messages.
-fn after(received: u16) -> Channel {
+fn channel_after_receiving(received: u16) -> Channel {
     let progress = Progress {
         received,
         queued: 0,
@@ -50,7 +50,7 @@ fn hello(ns: u16) -> Vec<u8> {
     )
 }
 
-fn open_gate(channel: &mut Channel) {
+fn commit_progress(channel: &mut Channel) {
     channel.accept(channel.progress());
 }
 
@@ -72,7 +72,7 @@ fn receive(channel: &mut Channel, ns: u16) -> Result<Delivery, DropReason> {
 
 #[test]
 fn s_30_old_ns_is_acknowledged_not_processed() {
-    let mut channel = after(16);
+    let mut channel = channel_after_receiving(16);
     // The RFC's example: the last received Ns was 15, so 0..=15 and 32784..=65535 are duplicates.
     for ns in [15, 0, 65535, 32784] {
         assert_eq!(receive(&mut channel, ns), Ok(Delivery::Duplicate), "{ns}");
@@ -83,24 +83,24 @@ fn s_30_old_ns_is_acknowledged_not_processed() {
 }
 
 #[test]
-fn s_31_messages_within_the_window_wait_for_their_turn() {
-    let mut channel = after(0);
+fn s_31_out_of_order_messages_within_the_window_are_reordered() {
+    let mut channel = channel_after_receiving(0);
     for ns in [3, 1, 3] {
         assert_eq!(receive(&mut channel, ns), Ok(Delivery::Early));
     }
-    assert!(channel.next_early().is_none());
+    assert!(channel.next_buffered().is_none());
     assert_eq!(receive(&mut channel, 0), Ok(Delivery::Deliver));
-    assert!(channel.next_early().is_some());
-    assert!(channel.next_early().is_none());
+    assert!(channel.next_buffered().is_some());
+    assert!(channel.next_buffered().is_none());
     assert_eq!(channel.progress().received, 2);
     assert_eq!(receive(&mut channel, 2), Ok(Delivery::Deliver));
-    assert!(channel.next_early().is_some());
+    assert!(channel.next_buffered().is_some());
     assert_eq!(channel.progress().received, 4);
 }
 
 #[test]
 fn s_32_ns_beyond_the_window_is_dropped_unacknowledged() {
-    let mut channel = after(10);
+    let mut channel = channel_after_receiving(10);
     for ns in [14, 1010] {
         assert_eq!(
             receive(&mut channel, ns),
@@ -112,10 +112,10 @@ fn s_32_ns_beyond_the_window_is_dropped_unacknowledged() {
 
 #[test]
 fn s_33_ns_and_nr_wrap() {
-    let mut channel = after(65534);
+    let mut channel = channel_after_receiving(65534);
     for ns in [65534, 65535, 0, 1] {
         assert_eq!(receive(&mut channel, ns), Ok(Delivery::Deliver), "{ns}");
-        open_gate(&mut channel);
+        commit_progress(&mut channel);
     }
     assert_eq!(receive(&mut channel, 65535), Ok(Delivery::Duplicate));
     assert_eq!(channel.progress().received, 2);
@@ -127,7 +127,7 @@ fn s_33_ns_and_nr_wrap() {
     };
     let mut channel = Channel::restore(TIMING, 4, 4, progress, std::iter::empty());
     queue(&mut channel, 2);
-    open_gate(&mut channel);
+    commit_progress(&mut channel);
     assert_eq!(sent(&mut channel, START), [(65535, 0, false)]);
     assert!(channel.acknowledge(START, 0));
     assert_eq!(sent(&mut channel, START), [(0, 0, false)]);
@@ -143,10 +143,10 @@ fn s_33_ns_and_nr_wrap() {
 }
 
 #[test]
-fn s_34_nr_of_something_never_sent_is_ignored() {
+fn s_34_nr_for_an_unsent_message_is_ignored() {
     let mut channel = channel(4, 4);
     queue(&mut channel, 3);
-    open_gate(&mut channel);
+    commit_progress(&mut channel);
     assert_eq!(sent(&mut channel, START), [(0, 0, false)]);
     for nr in [2, 3, 4, 1000] {
         assert!(!channel.acknowledge(START, nr), "{nr}");
@@ -159,7 +159,7 @@ fn s_34_nr_of_something_never_sent_is_ignored() {
 fn s_35_old_nr_is_ignored() {
     let mut channel = channel(4, 4);
     queue(&mut channel, 3);
-    open_gate(&mut channel);
+    commit_progress(&mut channel);
     sent(&mut channel, START);
     assert!(channel.acknowledge(START, 1));
     sent(&mut channel, START);
@@ -174,7 +174,7 @@ fn s_35_old_nr_is_ignored() {
 fn s_38_a_window_of_one_has_one_message_outstanding() {
     let mut channel = channel(4, 1);
     queue(&mut channel, 200);
-    open_gate(&mut channel);
+    commit_progress(&mut channel);
     for ns in 0..200 {
         assert_eq!(sent(&mut channel, START), [(ns, 0, false)]);
         assert!(channel.acknowledge(START, ns + 1));
@@ -183,7 +183,7 @@ fn s_38_a_window_of_one_has_one_message_outstanding() {
 }
 
 #[test]
-fn s_38_the_queue_is_bounded_but_for_the_last_message() {
+fn s_38_full_send_queue_accepts_only_the_closing_message() {
     let mut channel = channel(4, 1);
     queue(&mut channel, sender::SEND_QUEUE_MESSAGES as u16);
     assert_eq!(channel.queue(hello), Err(QueueFull));
@@ -198,7 +198,7 @@ fn s_38_the_queue_is_bounded_but_for_the_last_message() {
 fn s_40_retransmission_doubles_to_the_cap_and_ends_after_31_seconds() {
     let mut channel = channel(4, 4);
     queue(&mut channel, 1);
-    open_gate(&mut channel);
+    commit_progress(&mut channel);
     assert_eq!(sent(&mut channel, START), [(0, 0, false)]);
     let mut times = Vec::new();
     let end = loop {
@@ -218,7 +218,7 @@ fn s_40_retransmission_doubles_to_the_cap_and_ends_after_31_seconds() {
 fn an_acknowledgement_resets_the_backoff_and_stops_the_timer() {
     let mut channel = channel(4, 4);
     queue(&mut channel, 2);
-    open_gate(&mut channel);
+    commit_progress(&mut channel);
     sent(&mut channel, START);
     let late = START + Duration::from_secs(3);
     channel
@@ -237,7 +237,7 @@ fn an_acknowledgement_resets_the_backoff_and_stops_the_timer() {
 fn after_a_loss_sending_goes_back_to_the_oldest_in_slow_start() {
     let mut channel = channel(4, 8);
     queue(&mut channel, 8);
-    open_gate(&mut channel);
+    commit_progress(&mut channel);
     sent(&mut channel, START);
     assert!(channel.acknowledge(START, 1));
     assert_eq!(sent(&mut channel, START).len(), 2);
@@ -250,17 +250,17 @@ fn after_a_loss_sending_goes_back_to_the_oldest_in_slow_start() {
 }
 
 #[test]
-fn a_message_carries_the_acknowledgement() {
-    let mut channel = after(0);
+fn acknowledgement_is_piggybacked_on_a_message() {
+    let mut channel = channel_after_receiving(0);
     receive(&mut channel, 0).expect("in order");
     queue(&mut channel, 1);
-    open_gate(&mut channel);
+    commit_progress(&mut channel);
     assert_eq!(sent(&mut channel, START), [(0, 1, false)]);
 }
 
 #[test]
-fn the_gate_holds_acknowledgement_and_message_back() {
-    let mut channel = after(0);
+fn acknowledgement_and_message_are_held_until_committed() {
+    let mut channel = channel_after_receiving(0);
     receive(&mut channel, 0).expect("in order");
     queue(&mut channel, 1);
     let first = channel.progress();
@@ -272,34 +272,34 @@ fn the_gate_holds_acknowledgement_and_message_back() {
     assert_eq!(sent(&mut channel, START), [(0, 1, false)]);
     channel.acknowledge(START, 1);
     assert_eq!(sent(&mut channel, START), [], "the second message is held");
-    open_gate(&mut channel);
+    commit_progress(&mut channel);
     assert_eq!(sent(&mut channel, START), [(1, 2, false)]);
 }
 
 #[test]
-fn a_duplicate_is_acknowledged_only_as_far_as_accepted() {
-    let mut channel = after(0);
+fn duplicate_is_acknowledged_only_up_to_the_committed_nr() {
+    let mut channel = channel_after_receiving(0);
     receive(&mut channel, 0).expect("in order");
     assert_eq!(receive(&mut channel, 0), Ok(Delivery::Duplicate));
     assert_eq!(sent(&mut channel, START), [(0, 0, true)]);
-    open_gate(&mut channel);
+    commit_progress(&mut channel);
     assert_eq!(sent(&mut channel, START), [(0, 1, true)]);
 }
 
 #[test]
-fn a_gate_that_stays_shut_bounds_what_is_processed() {
-    let mut channel = after(0);
+fn receive_window_limits_uncommitted_messages() {
+    let mut channel = channel_after_receiving(0);
     for ns in 0..4 {
         assert_eq!(receive(&mut channel, ns), Ok(Delivery::Deliver));
     }
     assert!(receive(&mut channel, 4).is_err(), "our window of 4 is used up");
-    open_gate(&mut channel);
+    commit_progress(&mut channel);
     assert_eq!(receive(&mut channel, 4), Ok(Delivery::Deliver));
 }
 
 #[test]
-fn the_gate_takes_no_nonsense() {
-    let mut channel = after(10);
+fn commit_ignores_invalid_or_outdated_sequence_numbers() {
+    let mut channel = channel_after_receiving(10);
     queue(&mut channel, 2);
     channel.accept(Progress {
         received: 12,
@@ -313,7 +313,7 @@ fn the_gate_takes_no_nonsense() {
         acknowledged: 0,
     });
     assert_eq!(sent(&mut channel, START), []);
-    open_gate(&mut channel);
+    commit_progress(&mut channel);
     channel.accept(Progress {
         received: 10,
         queued: 0,
@@ -327,7 +327,7 @@ fn the_gate_takes_no_nonsense() {
 }
 
 #[test]
-fn messages_from_lists_what_is_to_be_proposed() {
+fn messages_from_lists_queued_messages_from_an_ns() {
     let mut channel = channel(4, 4);
     queue(&mut channel, 3);
     let from = |ns| channel.messages_from(ns).map(|(ns, _)| ns).collect::<Vec<_>>();
@@ -340,7 +340,7 @@ fn messages_from_lists_what_is_to_be_proposed() {
 }
 
 #[test]
-fn a_restored_channel_repeats_at_once_and_knows_what_may_have_left() {
+fn restored_channel_retransmits_and_accepts_acks_for_earlier_sends() {
     let messages = (5..8).map(|ns| hello(ns).into_boxed_slice());
     let progress = Progress {
         received: 9,

@@ -151,9 +151,9 @@ impl Connection {
 impl Connection {
     pub(super) fn on_icrq(&mut self, now: Duration, icrq: Icrq) {
         let peer = icrq.assigned_session_id;
-        self.replace(now, peer);
+        self.close_call_with_reused_id(now, peer);
         self.calls.add_request(peer, Direction::Incoming);
-        self.tell(Event::CallRequested {
+        self.push_event(Event::CallRequested {
             peer,
             icrq: Box::new(icrq),
         });
@@ -167,22 +167,22 @@ impl Connection {
         message: MessageType,
         peer: SessionId,
     ) {
-        let Some(local) = self.addressed(now, session, message) else {
+        let Some(local) = self.find_call_for_setup_message(now, session, message) else {
             return;
         };
         if self.calls.by_peer(peer).is_some_and(|other| other != local) {
-            let result = general(error_code::INVALID_SESSION, "session ID already in use");
+            let result = general_call_error(error_code::INVALID_SESSION, "session ID already in use");
             self.step_call(now, local, CallInput::ReplyRefused, CallEnd::Local(result));
             return;
         }
-        let end = self.misplaced(local, message);
+        let end = self.unexpected_call_message(local, message);
         self.calls.learn_peer(local, peer);
         self.step_call(now, local, CallInput::Reply, end);
     }
 
     pub(super) fn on_iccn(&mut self, now: Duration, session: Option<SessionId>, iccn: Box<Iccn>) {
         if let Some((local, _)) = self.on_connected(now, session, MessageType::Iccn) {
-            self.tell(Event::CallConnected { local, iccn });
+            self.push_event(Event::CallConnected { local, iccn });
         }
     }
 
@@ -193,15 +193,15 @@ impl Connection {
         session: Option<SessionId>,
         message: MessageType,
     ) -> Option<(SessionId, SessionId)> {
-        let local = self.addressed(now, session, message)?;
-        let end = self.misplaced(local, message);
+        let local = self.find_call_for_setup_message(now, session, message)?;
+        let end = self.unexpected_call_message(local, message);
         self.step_call(now, local, CallInput::ConnectedAcceptable, end);
         Some((local, self.connected(local).ok()??))
     }
 
     /// Finds the call for a setup message. An outgoing-call message for an incoming call, or the reverse,
     /// closes the call instead.
-    fn addressed(
+    fn find_call_for_setup_message(
         &mut self,
         now: Duration,
         session: Option<SessionId>,
@@ -212,7 +212,7 @@ impl Connection {
         if is_outgoing == (self.calls.get(local)?.direction == Direction::Outgoing) {
             return Some(local);
         }
-        let end = self.misplaced(local, message);
+        let end = self.unexpected_call_message(local, message);
         self.step_call(now, local, CallInput::ReplyRefused, end);
         None
     }
@@ -228,13 +228,13 @@ impl Connection {
     ) {
         let end = CallEnd::Peer(cdn.map(Box::new));
         let local = match session {
-            Some(_) => self.named(session),
+            Some(_) => self.existing_session(session),
             None => assigned.and_then(|peer| self.calls.by_peer(peer)),
         };
         if let Some(local) = local {
             self.step_call(now, local, CallInput::Cdn, end);
         } else if session.is_none() && assigned.is_some_and(|peer| self.calls.take_request(peer)) {
-            self.closed(None, assigned, end);
+            self.report_call_closed(None, assigned, end);
         } else if let Some(local) = assigned.filter(|id| session.is_none() && self.awaits_ocrp(*id)) {
             // A peer that refuses an OCRQ has no session ID of its own for the call, and may echo the local
             // one.
@@ -249,20 +249,22 @@ impl Connection {
     }
 
     pub(super) fn on_wen(&mut self, session: Option<SessionId>, errors: CallErrors) {
-        if let Some(local) = self.named(session) {
-            self.tell(Event::WanErrors { local, errors });
+        if let Some(local) = self.existing_session(session) {
+            self.push_event(Event::WanErrors { local, errors });
         }
     }
 
     /// Handles an SLI. Only a LAC uses it; an LNS ignores it.
     pub(super) fn on_sli(&mut self, session: Option<SessionId>, accm: Accm) {
-        let Some(local) = self.named(session) else { return };
+        let Some(local) = self.existing_session(session) else {
+            return;
+        };
         if self
             .calls
             .get(local)
             .is_some_and(|call| call.role == CallRole::Lac)
         {
-            self.tell(Event::SetLinkInfo { local, accm });
+            self.push_event(Event::SetLinkInfo { local, accm });
         }
     }
 
@@ -276,13 +278,15 @@ impl Connection {
     ) {
         match (fault.message, fault.assigned_session) {
             (Some(MessageType::Icrq | MessageType::Ocrq), Some(peer)) => {
-                self.replace(now, peer);
+                self.close_call_with_reused_id(now, peer);
                 self.refuse(now, peer, result);
             }
             // A CDN cannot be addressed without the peer's session ID.
             (Some(MessageType::Icrq | MessageType::Ocrq), None) => {}
             (message, assigned) => {
-                let Some(local) = self.named(session) else { return };
+                let Some(local) = self.existing_session(session) else {
+                    return;
+                };
                 // The CDN needs the peer's session ID, or the peer may keep dialling.
                 if let Some(peer) =
                     assigned.filter(|peer| self.awaits_ocrp(local) && self.calls.by_peer(*peer).is_none())
@@ -322,10 +326,10 @@ impl Connection {
             // `connect_outgoing_call` sends the OCCN itself.
             CallAction::SendConnected => self.send_iccn(now, local, call),
             CallAction::SendCdn => {
-                self.closed(Some(local), call.peer, end.clone());
+                self.report_call_closed(Some(local), call.peer, end.clone());
                 self.send_cdn(now, local, call.peer, end);
             }
-            CallAction::CleanUp => self.closed(Some(local), call.peer, end),
+            CallAction::CleanUp => self.report_call_closed(Some(local), call.peer, end),
         }
     }
 
@@ -337,7 +341,7 @@ impl Connection {
             // identifies the old one.
             CallEnd::Replaced => (
                 None,
-                general(error_code::INVALID_SESSION, "session ID reused for a new call"),
+                general_call_error(error_code::INVALID_SESSION, "session ID reused for a new call"),
             ),
         };
         let cdn = Cdn {
@@ -349,7 +353,7 @@ impl Connection {
 
     fn send_request(&mut self, now: Duration, local: SessionId, mut call: Call) {
         if let Some(result) = self.unsupported_by_peer(local) {
-            return self.closed(Some(local), None, CallEnd::Local(result));
+            return self.report_call_closed(Some(local), None, CallEnd::Local(result));
         }
         let request = match call.request.as_deref_mut() {
             Some(Request::Incoming(dial)) => {
@@ -357,13 +361,14 @@ impl Connection {
                 Message::Icrq(dial.icrq.clone())
             }
             Some(Request::Outgoing(ocrq)) => {
-                let ocrq = self.fit_to_peer(local, ocrq.clone());
+                let ocrq = self.restrict_to_peer_capabilities(local, ocrq.clone());
                 call.request = None;
                 Message::Ocrq(ocrq)
             }
             None => {
-                let result = general(error_code::NO_RESOURCES, "the request was lost in a restart");
-                return self.closed(Some(local), None, CallEnd::Local(result));
+                let result =
+                    general_call_error(error_code::NO_RESOURCES, "the request was lost in a restart");
+                return self.report_call_closed(Some(local), None, CallEnd::Local(result));
             }
         };
         call.deadline = Some(now + self.settings.connect_timeout);
@@ -378,7 +383,7 @@ impl Connection {
         };
         call.deadline = None;
         self.calls.insert(local, call);
-        self.tell(Event::CallAnswered { local, peer });
+        self.push_event(Event::CallAnswered { local, peer });
         if dial.random_vector.is_some() && self.settings.secret.is_none() {
             // Without a secret the response cannot be hidden, so omit all proxy AVPs.
             dial.iccn.proxy = Proxy::default();
@@ -400,9 +405,9 @@ impl Connection {
 
     /// Closes any call or request that uses the session ID `peer`. The peer has reused that ID, so it has
     /// lost the old call (S-72).
-    pub(super) fn replace(&mut self, now: Duration, peer: SessionId) {
+    pub(super) fn close_call_with_reused_id(&mut self, now: Duration, peer: SessionId) {
         if self.calls.take_request(peer) {
-            self.closed(None, Some(peer), CallEnd::Replaced);
+            self.report_call_closed(None, Some(peer), CallEnd::Replaced);
         }
         if let Some(local) = self.calls.by_peer(peer) {
             self.step_call(now, local, CallInput::RequestAcceptable, CallEnd::Replaced);
@@ -410,12 +415,12 @@ impl Connection {
     }
 
     /// Returns the local session ID if a call has it.
-    fn named(&self, session: Option<SessionId>) -> Option<SessionId> {
+    fn existing_session(&self, session: Option<SessionId>) -> Option<SessionId> {
         session.filter(|local| self.calls.get(*local).is_some())
     }
 
-    fn closed(&mut self, local: Option<SessionId>, peer: Option<SessionId>, reason: CallEnd) {
-        self.tell(Event::CallClosed { local, peer, reason });
+    fn report_call_closed(&mut self, local: Option<SessionId>, peer: Option<SessionId>, reason: CallEnd) {
+        self.push_event(Event::CallClosed { local, peer, reason });
     }
 
     pub(super) fn refuse(&mut self, now: Duration, peer: SessionId, result: ResultCode) {
@@ -440,7 +445,7 @@ impl Connection {
     }
 
     /// Builds the close reason to use if the message is unexpected in the call's state.
-    fn misplaced(&self, local: SessionId, message: MessageType) -> CallEnd {
+    fn unexpected_call_message(&self, local: SessionId, message: MessageType) -> CallEnd {
         let state = match self.calls.get(local).map_or(CallState::Idle, |call| call.state) {
             CallState::Idle => "idle",
             CallState::WaitTunnel => "wait-tunnel",
@@ -448,13 +453,13 @@ impl Connection {
             CallState::WaitConnect => "wait-connect",
             CallState::Established => "established",
         };
-        CallEnd::Local(general(
+        CallEnd::Local(general_call_error(
             error_code::NONE,
             &format!("unexpected {message} in state {state}"),
         ))
     }
 }
 
-pub(super) fn general(error: u16, text: &str) -> ResultCode {
+pub(super) fn general_call_error(error: u16, text: &str) -> ResultCode {
     ResultCode::with_error(call_result::GENERAL_ERROR, error, text)
 }

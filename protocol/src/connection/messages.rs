@@ -46,13 +46,14 @@ impl Connection {
 
     fn handle_message(&mut self, now: Duration, session: Option<SessionId>, message: Message) {
         let message_type = message.message_type();
-        if message_type.is_some_and(MessageType::is_session_message) && !self.serves_calls(now, message_type)
+        if message_type.is_some_and(MessageType::is_session_message)
+            && !self.require_established(now, message_type)
         {
             return;
         }
         match message {
             Message::Sccrq(_) => {
-                self.step(now, Input::SccrqAcceptable, self.out_of_place(message_type));
+                self.step(now, Input::SccrqAcceptable, self.unexpected_message(message_type));
             }
             Message::Sccrp(sccrp) => self.on_sccrp(now, &sccrp),
             Message::Scccn(scccn) => self.on_scccn(now, &scccn),
@@ -75,11 +76,11 @@ impl Connection {
 
     /// Returns whether the tunnel is established. If not, a call message is a protocol error and closes the
     /// tunnel (S-70).
-    pub(super) fn serves_calls(&mut self, now: Duration, message: Option<MessageType>) -> bool {
+    pub(super) fn require_established(&mut self, now: Duration, message: Option<MessageType>) -> bool {
         if self.state == State::Established {
             return true;
         }
-        self.step(now, Input::Close, self.out_of_place(message));
+        self.step(now, Input::Close, self.unexpected_message(message));
         false
     }
 
@@ -88,13 +89,13 @@ impl Connection {
             self.step(
                 now,
                 Input::SccrpAcceptable,
-                self.out_of_place(Some(MessageType::Sccrp)),
+                self.unexpected_message(Some(MessageType::Sccrp)),
             );
             return;
         }
         // Store the peer's tunnel ID first, because a StopCCN needs it too.
         self.peer = Peer::from(sccrp);
-        let refused = match self.judge_response(MessageType::Sccrp, sccrp.response.as_ref()) {
+        let refused = match self.verify_challenge_response(MessageType::Sccrp, sccrp.response.as_ref()) {
             Err(result) => Some(result),
             Ok(()) if sccrp.challenge.is_some() && self.settings.secret.is_none() => Some(no_secret()),
             Ok(()) => None,
@@ -108,20 +109,20 @@ impl Connection {
         self.step(
             now,
             Input::SccrpAcceptable,
-            self.out_of_place(Some(MessageType::Sccrp)),
+            self.unexpected_message(Some(MessageType::Sccrp)),
         );
     }
 
     fn on_scccn(&mut self, now: Duration, scccn: &Scccn) {
         let verdict = match self.state {
-            State::WaitCtlConn => self.judge_response(MessageType::Scccn, scccn.response.as_ref()),
+            State::WaitCtlConn => self.verify_challenge_response(MessageType::Scccn, scccn.response.as_ref()),
             State::Idle | State::WaitCtlReply | State::Established | State::Closing | State::Closed => Ok(()),
         };
         match verdict {
             Ok(()) => self.step(
                 now,
                 Input::ScccnAcceptable,
-                self.out_of_place(Some(MessageType::Scccn)),
+                self.unexpected_message(Some(MessageType::Scccn)),
             ),
             Err(result) => self.step(now, Input::ScccnRefused, CloseReason::Local(result)),
         }
@@ -129,7 +130,11 @@ impl Connection {
 
     /// Verifies the peer's response to the local challenge. An unsolicited response is ignored. Fails if the
     /// secret has been removed since the challenge was sent.
-    fn judge_response(&self, carrier: MessageType, given: Option<&Response>) -> Result<(), ResultCode> {
+    fn verify_challenge_response(
+        &self,
+        carrier: MessageType,
+        given: Option<&Response>,
+    ) -> Result<(), ResultCode> {
         let Some(challenge) = &self.settings.challenge else {
             return Ok(());
         };
@@ -149,7 +154,7 @@ impl Connection {
     }
 
     fn handle_fault(&mut self, now: Duration, session: Option<SessionId>, fault: Fault) {
-        self.tell(Event::Fault(fault.clone()));
+        self.push_event(Event::Fault(fault.clone()));
         match fault.reaction() {
             Reaction::Drop => {}
             Reaction::StopTunnel(result) => {
@@ -165,12 +170,12 @@ impl Connection {
             }
             Reaction::TunnelCleared => self.step(now, Input::StopCcn, CloseReason::Peer(None)),
             Reaction::ClearSession(result) => {
-                if self.serves_calls(now, fault.message) {
+                if self.require_established(now, fault.message) {
                     self.on_faulty_call_message(now, session, &fault, result);
                 }
             }
             Reaction::SessionCleared => {
-                if self.serves_calls(now, fault.message) {
+                if self.require_established(now, fault.message) {
                     self.on_cdn(now, session, fault.assigned_session, None);
                 }
             }
@@ -178,7 +183,7 @@ impl Connection {
     }
 
     /// Builds the close reason to use if the message is unexpected in the tunnel's state.
-    fn out_of_place(&self, message: Option<MessageType>) -> CloseReason {
+    fn unexpected_message(&self, message: Option<MessageType>) -> CloseReason {
         let state = match self.state {
             State::Idle => "idle",
             State::WaitCtlReply => "wait-ctl-reply",

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::calls::general;
+use super::calls::general_call_error;
 use super::{CallError, Connection, ExtendedEvent};
 use crate::call::{CallAction, CallInput, CallRole, Direction, Request};
 use crate::iana::{MessageType, error_code};
@@ -66,9 +66,9 @@ impl Connection {
 
     pub(super) fn on_ocrq(&mut self, now: Duration, ocrq: Ocrq) {
         let peer = ocrq.assigned_session_id;
-        self.replace(now, peer);
+        self.close_call_with_reused_id(now, peer);
         if !self.reports_outgoing_calls {
-            let result = general(error_code::VENDOR_SPECIFIC, "outgoing calls are not supported");
+            let result = general_call_error(error_code::VENDOR_SPECIFIC, "outgoing calls are not supported");
             return self.refuse(now, peer, result);
         }
         self.calls.add_request(peer, Direction::Outgoing);
@@ -87,7 +87,7 @@ impl Connection {
     /// Restricts the OCRQ's bearer and framing types to those that the LAC has announced (RFC 2661 §4.4.3).
     /// If none would remain, they are left unchanged, because some peers answer outgoing calls without
     /// announcing anything.
-    pub(super) fn fit_to_peer(&self, local: SessionId, ocrq: Ocrq) -> Ocrq {
+    pub(super) fn restrict_to_peer_capabilities(&self, local: SessionId, ocrq: Ocrq) -> Ocrq {
         let fit = |wanted: u32, announced: u32| match wanted & announced {
             0 => wanted,
             both => both,

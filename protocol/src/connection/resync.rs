@@ -27,7 +27,10 @@ impl Connection {
     /// duplicates. This uses up their sequence numbers with HELLOs, and returns how many. The peer's first
     /// acknowledgement after [`Self::accept`] covers them all.
     pub fn catch_up(&mut self, datagram: &[u8]) -> u16 {
-        let Some(header) = self.acknowledger().and_then(|tunnel| tunnel.authentic(datagram)) else {
+        let Some(header) = self
+            .acknowledger()
+            .and_then(|tunnel| tunnel.validated_header(datagram))
+        else {
             return 0;
         };
         self.channel.assume_sent(header.nr);

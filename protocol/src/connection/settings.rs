@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::avp::Context;
-use crate::channel::Timing;
+use crate::channel::RetransmitTiming;
 use crate::iana::framing;
 use crate::ids::TunnelId;
 use crate::message::{DEFAULT_RECEIVE_WINDOW, Sccrp, Sccrq};
@@ -72,8 +72,8 @@ impl Default for Settings {
 }
 
 impl Settings {
-    pub(super) fn timing(&self) -> Timing {
-        Timing {
+    pub(super) fn timing(&self) -> RetransmitTiming {
+        RetransmitTiming {
             first: self.first_retransmit,
             cap: self.retransmit_cap,
             max_retransmits: self.max_retransmits,

@@ -81,7 +81,7 @@ impl Connection {
         for call in &snapshot.calls {
             calls.restore(call);
         }
-        let silent_since = now.saturating_sub(head_start(snapshot.local, settings.hello_interval));
+        let silent_since = now.saturating_sub(hello_jitter(snapshot.local, settings.hello_interval));
         Self {
             settings,
             local: snapshot.local,
@@ -101,7 +101,7 @@ impl Connection {
 
 /// Returns how much earlier a restored tunnel sends its first HELLO: up to half an interval, derived from its
 /// ID. Otherwise, tunnels that are restored together would all send their HELLOs at once.
-fn head_start(local: TunnelId, interval: Duration) -> Duration {
+fn hello_jitter(local: TunnelId, interval: Duration) -> Duration {
     let spread = u32::from(local.get().wrapping_mul(0x9e37) >> 8);
     interval / 2 * spread / 256
 }

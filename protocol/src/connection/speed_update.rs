@@ -93,7 +93,7 @@ impl Connection {
                         .map(|local| ExtendedEvent::SpeedsChanged { local, speeds });
                     self.events.extend(event);
                 }
-                Err(kind) => self.tell(Event::Fault(Fault {
+                Err(kind) => self.push_event(Event::Fault(Fault {
                     message: None,
                     kind,
                     assigned_tunnel: None,

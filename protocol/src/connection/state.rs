@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cell_of_idle() {
+    fn transitions_from_idle() {
         let stop = (SendStopCcn, Idle);
         let clean = (CleanUp, Idle);
         let none = (Nothing, Idle);
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cell_of_wait_ctl_reply() {
+    fn transitions_from_wait_ctl_reply() {
         let stop = (SendStopCcn, Closing);
         let none = (Nothing, WaitCtlReply);
         let expected = [
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cell_of_wait_ctl_conn() {
+    fn transitions_from_wait_ctl_conn() {
         let stop = (SendStopCcn, Closing);
         let none = (Nothing, WaitCtlConn);
         let expected = [
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cell_of_established() {
+    fn transitions_from_established() {
         let stop = (SendStopCcn, Closing);
         let none = (Nothing, Established);
         let expected = [
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cell_of_closing_and_closed() {
+    fn transitions_from_closing_and_closed() {
         for state in [Closing, Closed] {
             let mut expected = [(Nothing, state); 13];
             expected[12] = (CleanUp, Idle);

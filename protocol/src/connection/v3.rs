@@ -6,7 +6,9 @@ use std::time::Duration;
 use super::event::{CallEnd, CallError, CloseReason, ExtendedEvent};
 use super::settings::Peer;
 use super::state::{Input, State};
-use super::{Connection, Refusal, Settings, Snapshot, Tie, calls::general, no_secret, resolve_tie};
+use super::{
+    Connection, Refusal, Settings, Snapshot, Tie, calls::general_call_error, no_secret, resolve_tie,
+};
 use crate::avp::{Attributes, Context, ResultCode, message_type};
 use crate::call::{CallInput, CallState, Dial};
 use crate::channel::DropReason;
@@ -22,21 +24,22 @@ use crate::secret::Secret;
 use crate::v3::iana::attribute::*;
 use crate::v3::iana::{self, ACK, VERSION, pseudowire_type};
 use crate::v3::{
-    self, Control, Encoder, Format, Header, Local, Offer, Pseudowire, Request, Secrets, Wires, id,
+    self, Control, Encoder, Format, Header, Local, Offer, Pseudowire, PseudowireTable, Request, Secrets,
+    nonzero_id,
 };
 
 /// The additional state of an L2TPv3 connection.
 #[derive(Debug)]
-pub(super) struct V3 {
+pub(super) struct V3State {
     pub(super) control: Control,
     pub(super) secrets: Secrets,
     /// The key for hidden AVPs, from the secret that has signed the last message.
     pub(super) hiding: Option<Secret>,
-    pub(super) wires: Wires,
+    pub(super) wires: PseudowireTable,
 }
 
 /// A control message whose header and digest are valid.
-pub(super) struct Admitted<'a> {
+pub(super) struct ValidatedMessage<'a> {
     pub(super) ns: u16,
     pub(super) nr: u16,
     /// The session ID in the header, which only L2TPv2 has.
@@ -45,13 +48,13 @@ pub(super) struct Admitted<'a> {
     pub(super) body: &'a [u8],
 }
 
-impl V3 {
+impl V3State {
     fn new(control: Control, secrets: Secrets) -> Box<Self> {
         Box::new(Self {
             control,
             secrets,
             hiding: None,
-            wires: Wires::default(),
+            wires: PseudowireTable::default(),
         })
     }
 
@@ -94,8 +97,8 @@ impl Connection {
             return Err(request.refuse(tunnel, &secrets, result));
         }
         let mut connection = Self::new(settings, now, tunnel, Peer::from(sccrq));
-        connection.v3 = Some(V3::new(control, secrets));
-        connection.answer(now, sccrq);
+        connection.v3 = Some(V3State::new(control, secrets));
+        connection.accept_sccrq(now, sccrq);
         Ok(connection)
     }
 
@@ -115,7 +118,7 @@ impl Connection {
             previous: None,
         };
         let mut connection = Self::new(settings, now, tunnel, Peer::default());
-        connection.v3 = Some(V3::new(control, secrets));
+        connection.v3 = Some(V3State::new(control, secrets));
         connection.step(now, Input::LocalOpen, CloseReason::NoAnswer);
         connection
     }
@@ -130,7 +133,7 @@ impl Connection {
         mut wire_of: impl FnMut(SessionId) -> Pseudowire,
     ) -> Self {
         snapshot.peer.tunnel = (control.peer_id != 0).then_some(v3::PEER_HANDLE);
-        let mut v3 = V3::new(
+        let mut v3 = V3State::new(
             control,
             Secrets {
                 current: settings.secret.clone(),
@@ -214,7 +217,7 @@ impl Connection {
             .zip(self.pseudowire(local))
             .ok_or(CallError::Unknown)?;
         let ns = self.channel.progress().queued;
-        let message = Encoder::new(control, self.local).link_info(ns, local, wire, status);
+        let message = Encoder::new(control, self.local).encode_link_info(ns, local, wire, status);
         Ok(self.channel.queue(|_| message)?)
     }
 }
@@ -247,7 +250,10 @@ impl Connection {
 /// Receiving.
 impl Connection {
     /// Checks the header and the digest. `None` if the datagram is to be read as version 2.
-    pub(super) fn admit_v3<'a>(&mut self, datagram: &'a [u8]) -> Result<Option<Admitted<'a>>, DropReason> {
+    pub(super) fn admit_v3<'a>(
+        &mut self,
+        datagram: &'a [u8],
+    ) -> Result<Option<ValidatedMessage<'a>>, DropReason> {
         let Some(v3) = &mut self.v3 else { return Ok(None) };
         let header = Header::decode(datagram)?.ok_or(DropReason::NotControl)?;
         let kind = header.message_type();
@@ -277,7 +283,7 @@ impl Connection {
         }
         let body = if kind == Some(ACK) { &[] } else { header.body() };
         v3.control.may_fall_back &= body.is_empty();
-        Ok(Some(Admitted {
+        Ok(Some(ValidatedMessage {
             ns: header.ns,
             nr: header.nr,
             session: None,
@@ -312,11 +318,11 @@ impl Connection {
         if kind == MessageType::StopCcn && v3.control.peer_id == 0 {
             // If the peer refuses the tunnel, only its StopCCN contains the ID that the acknowledgement
             // needs.
-            v3.control.peer_id = id(&attributes, ASSIGNED_CONNECTION_ID).unwrap_or(0);
+            v3.control.peer_id = nonzero_id(&attributes, ASSIGNED_CONNECTION_ID).unwrap_or(0);
         }
         if !kind.is_session_message() {
             self.handle_decoded(now, None, Message::from_attributes(kind, &mut attributes));
-        } else if self.serves_calls(now, Some(kind)) {
+        } else if self.require_established(now, Some(kind)) {
             self.deliver_to_session(now, kind, &mut attributes);
         }
     }
@@ -325,9 +331,9 @@ impl Connection {
         if matches!(kind, MessageType::Icrq | MessageType::Ocrq) {
             return self.on_v3_request(now, kind, attributes);
         }
-        let known =
-            id(attributes, LOCAL_SESSION_ID).and_then(|peer_id| self.v3.as_ref()?.wires.find(peer_id));
-        let local = match id(attributes, REMOTE_SESSION_ID) {
+        let known = nonzero_id(attributes, LOCAL_SESSION_ID)
+            .and_then(|peer_id| self.v3.as_ref()?.wires.find(peer_id));
+        let local = match nonzero_id(attributes, REMOTE_SESSION_ID) {
             // A session of another connection.
             Some(ours) if ours >> u16::BITS != u32::from(self.local.get()) || ours as u16 == 0 => return,
             Some(ours) => SessionId::new(ours as u16),
@@ -335,8 +341,8 @@ impl Connection {
         };
         let mut handle = local.map_or(known, |local| self.calls.get(local).and_then(|call| call.peer));
         let learnt = match (kind, local) {
-            (MessageType::Icrp, Some(local)) => self.learn_reply(local, attributes, &mut handle),
-            (MessageType::Iccn, Some(_)) => self.learn_connected(handle, attributes),
+            (MessageType::Icrp, Some(local)) => self.apply_icrp(local, attributes, &mut handle),
+            (MessageType::Iccn, Some(_)) => self.apply_iccn(handle, attributes),
             (MessageType::Sli | MessageType::Wen, _) if attributes.check().is_ok() => {
                 return self.on_circuit_status(local, handle, attributes);
             }
@@ -352,19 +358,20 @@ impl Connection {
     fn on_v3_request(&mut self, now: Duration, kind: MessageType, attributes: &mut Attributes<'_>) {
         let mut wire = Pseudowire {
             kind: attributes.u16(PSEUDOWIRE_TYPE).unwrap_or(0),
-            peer_id: id(attributes, LOCAL_SESSION_ID).unwrap_or(0),
+            peer_id: nonzero_id(attributes, LOCAL_SESSION_ID).unwrap_or(0),
             remote_end_id: attributes.octets(REMOTE_END_ID).unwrap_or_default(),
             tie_breaker: attributes.array(TIE_BREAKER).map(u64::from_be_bytes),
             ..Pseudowire::default()
         };
-        let judged = judge_request(kind, &mut wire, attributes).and_then(|()| self.settle_tie(now, &wire));
+        let judged = validate_session_request(kind, &mut wire, attributes)
+            .and_then(|()| self.resolve_session_tie(now, &wire));
         let Some(v3) = &mut self.v3 else { return };
         v3.wires.sweep(&self.calls);
         let Some(handle) = v3.wires.put(wire) else { return };
         if let (Err(result), Ok(())) = (judged, attributes.check()) {
             self.events
                 .push_back(ExtendedEvent::PseudowireRefused(result.clone()));
-            self.replace(now, handle);
+            self.close_call_with_reused_id(now, handle);
             return self.refuse(now, handle, result);
         }
         put_handle(attributes, Some(handle));
@@ -376,13 +383,13 @@ impl Connection {
 
     /// Resolves a collision between the peer's request and a local one for the same circuit
     /// (RFC 3931 §5.4.4).
-    fn settle_tie(&mut self, now: Duration, theirs: &Pseudowire) -> Result<(), ResultCode> {
+    fn resolve_session_tie(&mut self, now: Duration, theirs: &Pseudowire) -> Result<(), ResultCode> {
         let is_waiting = |local| {
             self.calls
                 .get(local)
                 .is_some_and(|call| call.state == CallState::WaitReply)
         };
-        let crossing = |v3: &V3| {
+        let crossing = |v3: &V3State| {
             let mut placed = v3.wires.all_placed();
             let found =
                 placed.find(|(local, ours)| ours.remote_end_id == theirs.remote_end_id && is_waiting(*local));
@@ -406,7 +413,7 @@ impl Connection {
 
     /// Stores the parameters from an ICRP, and sets the `handle` of the locally requested call. An unexpected
     /// ICRP is left to the state machine.
-    fn learn_reply(
+    fn apply_icrp(
         &mut self,
         local: SessionId,
         attributes: &Attributes<'_>,
@@ -419,8 +426,9 @@ impl Connection {
         let Some(v3) = self.v3.as_mut().filter(|_| is_waiting) else {
             return Ok(());
         };
-        let invalid = |text| general(error_code::INVALID_SESSION, text);
-        let peer_id = id(attributes, LOCAL_SESSION_ID).ok_or_else(|| invalid("no Local Session ID"))?;
+        let invalid = |text| general_call_error(error_code::INVALID_SESSION, text);
+        let peer_id =
+            nonzero_id(attributes, LOCAL_SESSION_ID).ok_or_else(|| invalid("no Local Session ID"))?;
         if v3
             .wires
             .find(peer_id)
@@ -444,7 +452,7 @@ impl Connection {
         learnt
     }
 
-    fn learn_connected(
+    fn apply_iccn(
         &mut self,
         handle: Option<SessionId>,
         attributes: &mut Attributes<'_>,
@@ -490,7 +498,7 @@ impl Connection {
     }
 }
 
-fn judge_request(
+fn validate_session_request(
     kind: MessageType,
     wire: &mut Pseudowire,
     attributes: &Attributes<'_>,
@@ -503,7 +511,10 @@ fn judge_request(
         );
     }
     if wire.peer_id == 0 {
-        return Err(general(error_code::INVALID_SESSION, "no Local Session ID"));
+        return Err(general_call_error(
+            error_code::INVALID_SESSION,
+            "no Local Session ID",
+        ));
     }
     if !pseudowire_type::SUPPORTED.contains(&wire.kind) {
         return refuse(

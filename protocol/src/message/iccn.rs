@@ -86,8 +86,8 @@ impl Drop for Proxy {
 impl Iccn {
     pub(super) fn from_attributes(attributes: &Attributes<'_>) -> Result<Self, Fault> {
         Ok(Self {
-            tx_speed: attributes.expected_u32(TX_CONNECT_SPEED)?,
-            framing_type: attributes.expected_u32(FRAMING_TYPE)?,
+            tx_speed: attributes.required_u32_unless_permissive(TX_CONNECT_SPEED)?,
+            framing_type: attributes.required_u32_unless_permissive(FRAMING_TYPE)?,
             proxy: Proxy {
                 initial_received_confreq: attributes.octets(INITIAL_RECEIVED_CONFREQ),
                 last_sent_confreq: attributes.octets(LAST_SENT_CONFREQ),

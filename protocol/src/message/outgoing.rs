@@ -36,12 +36,13 @@ impl Ocrq {
     pub(super) fn from_attributes(attributes: &Attributes<'_>) -> Result<Self, Fault> {
         Ok(Self {
             assigned_session_id: attributes.required_session_id()?,
-            call_serial: attributes.expected_u32(CALL_SERIAL_NUMBER)?,
-            minimum_bps: attributes.expected_u32(MINIMUM_BPS)?,
-            maximum_bps: attributes.expected_u32(MAXIMUM_BPS)?,
-            bearer_type: attributes.expected_u32(BEARER_TYPE)?,
-            framing_type: attributes.expected_u32(FRAMING_TYPE)?,
-            called_number: attributes.expected(CALLED_NUMBER, attributes.octets(CALLED_NUMBER))?,
+            call_serial: attributes.required_u32_unless_permissive(CALL_SERIAL_NUMBER)?,
+            minimum_bps: attributes.required_u32_unless_permissive(MINIMUM_BPS)?,
+            maximum_bps: attributes.required_u32_unless_permissive(MAXIMUM_BPS)?,
+            bearer_type: attributes.required_u32_unless_permissive(BEARER_TYPE)?,
+            framing_type: attributes.required_u32_unless_permissive(FRAMING_TYPE)?,
+            called_number: attributes
+                .required_unless_permissive(CALLED_NUMBER, attributes.octets(CALLED_NUMBER))?,
             sub_address: attributes.octets(SUB_ADDRESS),
         })
     }
@@ -97,8 +98,8 @@ pub struct Occn {
 impl Occn {
     pub(super) fn from_attributes(attributes: &Attributes<'_>) -> Result<Self, Fault> {
         Ok(Self {
-            tx_speed: attributes.expected_u32(TX_CONNECT_SPEED)?,
-            framing_type: attributes.expected_u32(FRAMING_TYPE)?,
+            tx_speed: attributes.required_u32_unless_permissive(TX_CONNECT_SPEED)?,
+            framing_type: attributes.required_u32_unless_permissive(FRAMING_TYPE)?,
             rx_speed: attributes.u32(RX_CONNECT_SPEED),
             sequencing_required: attributes.get(SEQUENCING_REQUIRED).is_some(),
         })

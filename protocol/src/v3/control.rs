@@ -2,10 +2,10 @@
 
 use std::net::Ipv4Addr;
 
-use super::digest::{self, Algorithm, DigestError, Nonces, Secrets, Style};
+use super::digest::{self, Algorithm, DigestError, DigestFormat, Nonces, Secrets};
 use super::iana::attribute::*;
 use super::iana::{ACK, VENDOR_CISCO, VERSION};
-use super::id;
+use super::nonzero_id;
 use crate::avp::{Attributes, Avp, Avps, Context, Fault, message_type};
 use crate::header::{self, CONTROL_HEADER_LEN, ControlHeader, HeaderError, Packet};
 use crate::iana::attribute::{ASSIGNED_TUNNEL_ID, HOST_NAME, MESSAGE_TYPE, PROTOCOL_VERSION};
@@ -127,7 +127,7 @@ impl<'a> Header<'a> {
                 .map(|avp| avp.value)
         };
         find((VENDOR_IETF, attribute))
-            .or_else(|| find((VENDOR_CISCO, super::iana::cisco::of_standard(attribute)?)))
+            .or_else(|| find((VENDOR_CISCO, super::iana::cisco::from_standard(attribute)?)))
     }
 
     /// Rewrites the header of an encoded control message as L2TPv3, with this Control Connection ID.
@@ -171,8 +171,8 @@ impl Control {
     }
 
     /// Stores the parameters from the peer's SCCRQ or SCCRP.
-    pub(crate) fn learn(&mut self, attributes: &Attributes<'_>) {
-        self.peer_id = id(attributes, ASSIGNED_CONNECTION_ID).unwrap_or(0);
+    pub(crate) fn store_peer_parameters(&mut self, attributes: &Attributes<'_>) {
+        self.peer_id = nonzero_id(attributes, ASSIGNED_CONNECTION_ID).unwrap_or(0);
         self.peer_nonce = attributes.octets(NONCE).unwrap_or_default();
         self.is_cisco = attributes.has_cisco();
         let types = attributes
@@ -216,7 +216,7 @@ impl Control {
             true => [&[], &[]],
             false => [&self.nonce, &self.peer_nonce],
         };
-        let style = Style {
+        let style = DigestFormat {
             algorithm,
             is_cisco: self.has_cisco_digest,
         };
@@ -275,7 +275,7 @@ pub(crate) fn read_opening(
     control: &mut Control,
 ) -> Result<Message, Fault> {
     let mut attributes = Attributes::collect_v3(kind, body, context);
-    control.learn(&attributes);
+    control.store_peer_parameters(&attributes);
     if control.peer_id == 0 {
         attributes.remove(ASSIGNED_TUNNEL_ID);
         attributes.check()?;

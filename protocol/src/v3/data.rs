@@ -16,20 +16,20 @@ use super::iana::VERSION;
 pub const CONTROL_OVER_IP: [u8; 4] = [0; 4];
 
 /// Bytes of the longest header of a data message.
-pub const DATA_HEADER_MAX: usize = UDP_LEAD + SESSION_ID + COOKIE_MAX + SUBLAYER;
+pub const DATA_HEADER_MAX: usize = UDP_PREFIX_LEN + SESSION_ID + COOKIE_MAX + SUBLAYER;
 
 /// How many sequence numbers the default sublayer has.
 pub const SEQUENCE_NUMBERS: u32 = 1 << 24;
 
-const UDP_LEAD: usize = 4;
+const UDP_PREFIX_LEN: usize = 4;
 const SESSION_ID: usize = 4;
 const COOKIE_MAX: usize = 8;
 const SUBLAYER: usize = 4;
 
-/// The S flag of the default sublayer. `NOT_A_FRAME` has the flags for VCCV (RFC 5085) and fragments
+/// The S flag of the default sublayer. `VCCV_OR_FRAGMENT_FLAGS` has the flags for VCCV (RFC 5085) and fragments
 /// (RFC 4623).
 const HAS_SEQUENCE: u8 = 0x40;
-const NOT_A_FRAME: u8 = 0x80 | 0x30;
+const VCCV_OR_FRAGMENT_FLAGS: u8 = 0x80 | 0x30;
 
 /// The transport of a control connection and its sessions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -78,7 +78,7 @@ impl Transport {
     /// Returns the length of a data header up to the end of its Session ID.
     pub const fn lead(self) -> usize {
         match self {
-            Self::Udp => UDP_LEAD + SESSION_ID,
+            Self::Udp => UDP_PREFIX_LEN + SESSION_ID,
             Self::Ip => SESSION_ID,
         }
     }
@@ -129,7 +129,7 @@ impl Format {
     pub fn write(&self, transport: Transport, session_id: u32, sequence: Option<u32>, out: &mut [u8]) {
         let (lead, rest) = out.split_at_mut(transport.lead());
         if transport == Transport::Udp {
-            lead[..UDP_LEAD].copy_from_slice(&[0, VERSION as u8, 0, 0]);
+            lead[..UDP_PREFIX_LEN].copy_from_slice(&[0, VERSION as u8, 0, 0]);
         }
         lead[transport.lead() - SESSION_ID..].copy_from_slice(&session_id.to_be_bytes());
         let (cookie, sublayer) = rest.split_at_mut(self.cookie.length.into());
@@ -171,7 +171,7 @@ impl Format {
             return Err(DataError::Cookie);
         }
         match *sublayer {
-            [flags, ..] if flags & NOT_A_FRAME != 0 => Err(DataError::Sublayer),
+            [flags, ..] if flags & VCCV_OR_FRAGMENT_FLAGS != 0 => Err(DataError::Sublayer),
             [flags, a, b, c] if flags & HAS_SEQUENCE != 0 && self.sequencing => {
                 Ok(Some(u32::from_be_bytes([0, a, b, c])))
             }

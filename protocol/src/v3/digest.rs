@@ -16,14 +16,14 @@ use crate::iana::VENDOR_IETF;
 use crate::secret::Secret;
 
 /// The offset of the first digest: it follows the Message Type AVP.
-const FIRST_AT: usize = CONTROL_HEADER_LEN + AVP_HEADER_LEN + 2;
+const FIRST_DIGEST_OFFSET: usize = CONTROL_HEADER_LEN + AVP_HEADER_LEN + 2;
 
 /// A message has one digest per secret: the current one and the previous one.
 const DIGESTS_MAX: usize = 2;
 
-/// The byte that is hashed with the secret to derive the hiding key. `FOR_DIGESTS` derives the digest key.
-const FOR_HIDING: u8 = 1;
-const FOR_DIGESTS: u8 = 2;
+/// The byte that is hashed with the secret to derive the hiding key. `DIGEST_KEY_LABEL` derives the digest key.
+const HIDING_KEY_LABEL: u8 = 1;
+const DIGEST_KEY_LABEL: u8 = 2;
 
 /// The hash function of a digest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,7 +62,7 @@ pub enum DigestError {
 
 /// The algorithm and the AVP type of a peer's digests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Style {
+pub(crate) struct DigestFormat {
     pub(crate) algorithm: Algorithm,
     /// The digest is in Cisco's AVP.
     pub(crate) is_cisco: bool,
@@ -113,7 +113,10 @@ impl Algorithm {
     }
 
     fn digest(self, secret: &[u8], [sender, receiver]: Nonces<'_>, message: &[u8]) -> Vec<u8> {
-        self.hmac(key(secret, FOR_DIGESTS).expose(), &[sender, receiver, message])
+        self.hmac(
+            derive_key(secret, DIGEST_KEY_LABEL).expose(),
+            &[sender, receiver, message],
+        )
     }
 }
 
@@ -126,12 +129,12 @@ impl Secrets {
     }
 }
 
-fn key(secret: &[u8], purpose: u8) -> Secret {
+fn derive_key(secret: &[u8], purpose: u8) -> Secret {
     Secret::new(Algorithm::Md5.hmac(secret, &[&[purpose]]))
 }
 
 /// Returns the message with a digest added for each secret. The message must begin with a Message Type AVP.
-pub(crate) fn sign(message: &[u8], style: Style, secrets: &Secrets, nonces: Nonces<'_>) -> Vec<u8> {
+pub(crate) fn sign(message: &[u8], style: DigestFormat, secrets: &Secrets, nonces: Nonces<'_>) -> Vec<u8> {
     let mut value = vec![0; 1 + style.algorithm.len()];
     value[0] = style.algorithm.wire();
     let (vendor, attribute) = match style.is_cisco {
@@ -147,15 +150,15 @@ pub(crate) fn sign(message: &[u8], style: Style, secrets: &Secrets, nonces: Nonc
         attribute,
         value: &value,
     };
-    let mut signed = message[..FIRST_AT].to_vec();
+    let mut signed = message[..FIRST_DIGEST_OFFSET].to_vec();
     secrets.each().for_each(|_| avp.encode(&mut signed));
-    signed.extend_from_slice(&message[FIRST_AT..]);
+    signed.extend_from_slice(&message[FIRST_DIGEST_OFFSET..]);
     super::Header::patch_length(&mut signed);
     let digests: Vec<_> = secrets
         .each()
         .map(|secret| style.algorithm.digest(secret, nonces, &signed))
         .collect();
-    let avps = signed[FIRST_AT..].chunks_mut(AVP_HEADER_LEN + value.len());
+    let avps = signed[FIRST_DIGEST_OFFSET..].chunks_mut(AVP_HEADER_LEN + value.len());
     for (avp, digest) in avps.zip(digests) {
         avp[AVP_HEADER_LEN + 1..].copy_from_slice(&digest);
     }
@@ -170,26 +173,26 @@ fn digests(message: &[u8]) -> impl Iterator<Item = (usize, Avp<'_>)> {
             (VENDOR_IETF, MESSAGE_DIGEST) | (VENDOR_CISCO, cisco::DIGEST)
         )
     };
-    let avps = Avps::new(message.get(FIRST_AT..).unwrap_or_default()).map_while(Result::ok);
+    let avps = Avps::new(message.get(FIRST_DIGEST_OFFSET..).unwrap_or_default()).map_while(Result::ok);
     avps.take_while(is_digest)
         .take(DIGESTS_MAX)
-        .scan(FIRST_AT, |at, avp| {
+        .scan(FIRST_DIGEST_OFFSET, |at, avp| {
             *at += AVP_HEADER_LEN + avp.value.len();
             Some((*at - avp.value.len(), avp))
         })
 }
 
-fn style_of(avp: &Avp<'_>) -> Option<Style> {
+fn format_of_digest_avp(avp: &Avp<'_>) -> Option<DigestFormat> {
     let algorithm = Algorithm::from_wire(*avp.value.first()?)?;
-    Some(Style {
+    Some(DigestFormat {
         algorithm,
         is_cisco: avp.vendor == VENDOR_CISCO,
     })
 }
 
 /// Returns the format of a message's digest, without verifying it.
-pub(crate) fn style(message: &[u8]) -> Option<Style> {
-    digests(message).find_map(|(_, avp)| style_of(&avp))
+pub(crate) fn digest_format(message: &[u8]) -> Option<DigestFormat> {
+    digests(message).find_map(|(_, avp)| format_of_digest_avp(&avp))
 }
 
 /// Checks that a digest matches one of the secrets, with any of these `nonces`. Returns that secret's key for
@@ -210,7 +213,7 @@ pub(crate) fn verify(
     }
     let fits = |secret: &&[u8]| {
         digests(message).any(|(_, avp)| {
-            let is_right = |style: Style, nonces| {
+            let is_right = |style: DigestFormat, nonces| {
                 bool::from(
                     style
                         .algorithm
@@ -218,12 +221,13 @@ pub(crate) fn verify(
                         .ct_eq(&avp.value[1..]),
                 )
             };
-            style_of(&avp).is_some_and(|style| nonces.iter().any(|nonces| is_right(style, *nonces)))
+            format_of_digest_avp(&avp)
+                .is_some_and(|style| nonces.iter().any(|nonces| is_right(style, *nonces)))
         })
     };
     secrets
         .each()
         .find(fits)
-        .map(|secret| key(secret, FOR_HIDING))
+        .map(|secret| derive_key(secret, HIDING_KEY_LABEL))
         .ok_or(error)
 }

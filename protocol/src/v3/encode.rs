@@ -14,7 +14,7 @@ use crate::message::{Cdn, Message};
 const SEQUENCE_ALL: u16 = 2;
 
 /// The attributes that are sent without the M bit.
-const OPTIONAL: [u16; 5] = [
+const NON_MANDATORY_AVPS: [u16; 5] = [
     VENDOR_NAME,
     CALL_SERIAL_NUMBER,
     CALLING_NUMBER,
@@ -51,44 +51,50 @@ impl<'a> Encoder<'a> {
         // AVPs.
         if self.control.may_fall_back && matches!(message, Message::Sccrq(_)) {
             self.out = message.encode(header, None);
-            self.identity();
+            self.put_identity_avps();
         } else {
-            self.begin(header, message.message_type());
-            self.tunnel_message(message);
-            self.session_message(message, local, wire.unwrap_or(&Pseudowire::default()));
+            self.put_header(header, message.message_type());
+            self.put_tunnel_avps(message);
+            self.put_session_avps(message, local, wire.unwrap_or(&Pseudowire::default()));
         }
         Header::patch_length(&mut self.out);
         self.out
     }
 
     /// Encodes an SLI with the local Circuit Status, which a [`Message`] cannot represent.
-    pub(crate) fn link_info(mut self, ns: u16, local: SessionId, wire: &Pseudowire, status: u16) -> Vec<u8> {
-        self.begin(header(ns), Some(MessageType::Sli));
-        self.ids(Some(local), wire);
+    pub(crate) fn encode_link_info(
+        mut self,
+        ns: u16,
+        local: SessionId,
+        wire: &Pseudowire,
+        status: u16,
+    ) -> Vec<u8> {
+        self.put_header(header(ns), Some(MessageType::Sli));
+        self.put_session_ids(Some(local), wire);
         self.put(CIRCUIT_STATUS, status.to_be_bytes());
         Header::patch_length(&mut self.out);
         self.out
     }
 
-    fn begin(&mut self, header: ControlHeader, kind: Option<MessageType>) {
+    fn put_header(&mut self, header: ControlHeader, kind: Option<MessageType>) {
         self.out = header.encode(0).to_vec();
         Header::patch_id(&mut self.out, self.control.peer_id);
-        self.optional(MESSAGE_TYPE, kind.map(|kind| kind.wire().to_be_bytes()));
+        self.put_if_some(MESSAGE_TYPE, kind.map(|kind| kind.wire().to_be_bytes()));
     }
 
-    fn tunnel_message(&mut self, message: &Message) {
+    fn put_tunnel_avps(&mut self, message: &Message) {
         match message {
             Message::Sccrq(sccrq) => {
-                self.opening(&sccrq.host_name, sccrq.vendor_name.as_ref(), sccrq.receive_window);
-                self.optional(TIE_BREAKER, sccrq.tie_breaker.map(u64::to_be_bytes));
-                self.optional(CHALLENGE, sccrq.challenge.as_ref());
+                self.put_setup_avps(&sccrq.host_name, sccrq.vendor_name.as_ref(), sccrq.receive_window);
+                self.put_if_some(TIE_BREAKER, sccrq.tie_breaker.map(u64::to_be_bytes));
+                self.put_if_some(CHALLENGE, sccrq.challenge.as_ref());
             }
             Message::Sccrp(sccrp) => {
-                self.opening(&sccrp.host_name, sccrp.vendor_name.as_ref(), sccrp.receive_window);
-                self.optional(CHALLENGE_RESPONSE, sccrp.response);
-                self.optional(CHALLENGE, sccrp.challenge.as_ref());
+                self.put_setup_avps(&sccrp.host_name, sccrp.vendor_name.as_ref(), sccrp.receive_window);
+                self.put_if_some(CHALLENGE_RESPONSE, sccrp.response);
+                self.put_if_some(CHALLENGE, sccrp.challenge.as_ref());
             }
-            Message::Scccn(scccn) => self.optional(CHALLENGE_RESPONSE, scccn.response),
+            Message::Scccn(scccn) => self.put_if_some(CHALLENGE_RESPONSE, scccn.response),
             Message::StopCcn(stop) => {
                 self.put(RESULT_CODE, stop.result.value());
                 self.put(
@@ -100,45 +106,45 @@ impl<'a> Encoder<'a> {
         }
     }
 
-    fn session_message(&mut self, message: &Message, local: Option<SessionId>, wire: &Pseudowire) {
+    fn put_session_avps(&mut self, message: &Message, local: Option<SessionId>, wire: &Pseudowire) {
         match message {
             Message::Icrq(icrq) => {
-                self.ids(local, wire);
+                self.put_session_ids(local, wire);
                 self.put(CALL_SERIAL_NUMBER, icrq.call_serial.to_be_bytes());
                 self.put(PSEUDOWIRE_TYPE, wire.kind.to_be_bytes());
                 self.put(REMOTE_END_ID, &wire.remote_end_id);
-                self.optional(TIE_BREAKER, wire.tie_breaker.map(u64::to_be_bytes));
-                self.optional(CALLING_NUMBER, icrq.calling_number.as_ref());
-                self.circuit(&wire.receive);
+                self.put_if_some(TIE_BREAKER, wire.tie_breaker.map(u64::to_be_bytes));
+                self.put_if_some(CALLING_NUMBER, icrq.calling_number.as_ref());
+                self.put_circuit_avps(&wire.receive);
             }
             Message::Icrp(_) => {
-                self.ids(local, wire);
+                self.put_session_ids(local, wire);
                 if self.control.is_cisco {
                     self.put(PSEUDOWIRE_TYPE, wire.kind.to_be_bytes());
                 }
-                self.circuit(&wire.receive);
+                self.put_circuit_avps(&wire.receive);
             }
             Message::Iccn(iccn) => {
-                self.ids(local, wire);
-                self.sublayer(&wire.receive);
+                self.put_session_ids(local, wire);
+                self.put_sublayer_avps(&wire.receive);
                 self.put(TX_SPEED, u64::from(iccn.tx_speed).to_be_bytes());
             }
             Message::Cdn(cdn) => {
-                self.result(cdn);
-                self.ids(local, wire);
+                self.put_result_avps(cdn);
+                self.put_session_ids(local, wire);
             }
             _ => {}
         }
     }
 
-    fn opening(&mut self, host_name: &[u8], vendor_name: Option<&Vec<u8>>, window: u16) {
+    fn put_setup_avps(&mut self, host_name: &[u8], vendor_name: Option<&Vec<u8>>, window: u16) {
         self.put(HOST_NAME, host_name);
-        self.identity();
-        self.optional(VENDOR_NAME, vendor_name);
+        self.put_identity_avps();
+        self.put_if_some(VENDOR_NAME, vendor_name);
         self.put(RECEIVE_WINDOW_SIZE, window.to_be_bytes());
     }
 
-    fn identity(&mut self) {
+    fn put_identity_avps(&mut self) {
         let control = self.control;
         self.put(ROUTER_ID, control.router_id.to_be_bytes());
         self.put(
@@ -147,39 +153,39 @@ impl<'a> Encoder<'a> {
         );
         let types = pseudowire_type::SUPPORTED.map(u16::to_be_bytes);
         self.put(PSEUDOWIRE_CAPABILITIES, types.as_flattened());
-        self.optional(NONCE, control.is_authenticated().then_some(&control.nonce));
+        self.put_if_some(NONCE, control.is_authenticated().then_some(&control.nonce));
         if control.is_cisco {
-            self.avp(true, (VENDOR_CISCO, cisco::DRAFT_VERSION), &1_u16.to_be_bytes());
+            self.put_raw_avp(true, (VENDOR_CISCO, cisco::DRAFT_VERSION), &1_u16.to_be_bytes());
         }
     }
 
-    fn ids(&mut self, local: Option<SessionId>, wire: &Pseudowire) {
+    fn put_session_ids(&mut self, local: Option<SessionId>, wire: &Pseudowire) {
         let local = local.map_or(0, |local| session_id((self.tunnel, local)));
         self.put(LOCAL_SESSION_ID, local.to_be_bytes());
         self.put(REMOTE_SESSION_ID, wire.peer_id.to_be_bytes());
     }
 
-    fn circuit(&mut self, wanted: &Format) {
+    fn put_circuit_avps(&mut self, wanted: &Format) {
         self.put(
             CIRCUIT_STATUS,
             (circuit_status::ACTIVE | circuit_status::NEW).to_be_bytes(),
         );
-        self.optional(
+        self.put_if_some(
             ASSIGNED_COOKIE,
             Some(wanted.cookie.as_bytes()).filter(|cookie| !cookie.is_empty()),
         );
-        self.sublayer(wanted);
+        self.put_sublayer_avps(wanted);
     }
 
-    fn sublayer(&mut self, wanted: &Format) {
-        self.optional(SUBLAYER, wanted.sublayer.then_some(1_u16.to_be_bytes()));
-        self.optional(
+    fn put_sublayer_avps(&mut self, wanted: &Format) {
+        self.put_if_some(SUBLAYER, wanted.sublayer.then_some(1_u16.to_be_bytes()));
+        self.put_if_some(
             DATA_SEQUENCING,
             wanted.sequencing.then_some(SEQUENCE_ALL.to_be_bytes()),
         );
     }
 
-    fn result(&mut self, cdn: &Cdn) {
+    fn put_result_avps(&mut self, cdn: &Cdn) {
         let result = match cdn.result.result {
             call_result::NOT_ESTABLISHED_IN_TIME => call_result::STATE_MACHINE_ERROR,
             result => result,
@@ -192,13 +198,13 @@ impl<'a> Encoder<'a> {
             }
             .value(),
         );
-        self.optional(
+        self.put_if_some(
             PPP_DISCONNECT_CAUSE,
             cdn.disconnect.first().map(|cause| cause.value()),
         );
     }
 
-    fn optional(&mut self, attribute: u16, value: Option<impl AsRef<[u8]>>) {
+    fn put_if_some(&mut self, attribute: u16, value: Option<impl AsRef<[u8]>>) {
         if let Some(value) = value {
             self.put(attribute, value);
         }
@@ -208,7 +214,7 @@ impl<'a> Encoder<'a> {
     /// used.
     fn put(&mut self, attribute: u16, value: impl AsRef<[u8]>) {
         let is_offer = self.out[1] & 0x0f != super::iana::VERSION as u8;
-        let mandatory = !is_offer && !OPTIONAL.contains(&attribute);
+        let mandatory = !is_offer && !NON_MANDATORY_AVPS.contains(&attribute);
         let (standard, cisco) = match attribute {
             NONCE => (!self.control.has_cisco_digest, self.control.has_cisco_digest),
             // Cisco's tie breaker is only for sessions, and a Cisco peer never gets an ICRQ from the answering side.
@@ -216,14 +222,14 @@ impl<'a> Encoder<'a> {
             _ => (true, self.control.is_cisco),
         };
         if standard {
-            self.avp(mandatory, (VENDOR_IETF, attribute), value.as_ref());
+            self.put_raw_avp(mandatory, (VENDOR_IETF, attribute), value.as_ref());
         }
-        if let Some(twin) = cisco::of_standard(attribute).filter(|_| cisco) {
-            self.avp(mandatory, (VENDOR_CISCO, twin), value.as_ref());
+        if let Some(twin) = cisco::from_standard(attribute).filter(|_| cisco) {
+            self.put_raw_avp(mandatory, (VENDOR_CISCO, twin), value.as_ref());
         }
     }
 
-    fn avp(&mut self, mandatory: bool, (vendor, attribute): (u16, u16), value: &[u8]) {
+    fn put_raw_avp(&mut self, mandatory: bool, (vendor, attribute): (u16, u16), value: &[u8]) {
         let value = &value[..value.len().min(MAX_VALUE_LEN)];
         Avp {
             mandatory,

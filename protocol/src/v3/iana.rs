@@ -76,7 +76,7 @@ pub(crate) mod cisco {
     pub(crate) const INTERFACE_MTU: u16 = 14;
 
     /// Pairs of a Cisco attribute type and the equivalent standard attribute type.
-    const TWINS: [(u16, u16); 11] = [
+    const STANDARD_EQUIVALENTS: [(u16, u16); 11] = [
         (1, ASSIGNED_CONNECTION_ID),
         (2, PSEUDOWIRE_CAPABILITIES),
         (3, LOCAL_SESSION_ID),
@@ -91,10 +91,16 @@ pub(crate) mod cisco {
     ];
 
     pub(crate) fn to_standard(cisco: u16) -> Option<u16> {
-        TWINS.iter().find(|twin| twin.0 == cisco).map(|twin| twin.1)
+        STANDARD_EQUIVALENTS
+            .iter()
+            .find(|twin| twin.0 == cisco)
+            .map(|twin| twin.1)
     }
 
-    pub(crate) fn of_standard(standard: u16) -> Option<u16> {
-        TWINS.iter().find(|twin| twin.1 == standard).map(|twin| twin.0)
+    pub(crate) fn from_standard(standard: u16) -> Option<u16> {
+        STANDARD_EQUIVALENTS
+            .iter()
+            .find(|twin| twin.1 == standard)
+            .map(|twin| twin.0)
     }
 }

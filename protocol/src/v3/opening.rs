@@ -88,13 +88,13 @@ impl<'a> Opening<'a> {
     pub fn read(&self, local: TunnelId, secrets: &Secrets, permissive: bool) -> Result<First, Rejection> {
         match self.header.message_type().and_then(MessageType::from_wire) {
             Some(MessageType::StopCcn) => {
-                let id = self.claimed().peer_id;
+                let id = self.unverified_control().peer_id;
                 return (id != 0).then_some(First::Stop(id)).ok_or(Rejection::Unreadable);
             }
             Some(MessageType::Sccrq) if self.header.ns == 0 => {}
             _ => return Err(Rejection::Unreadable),
         }
-        let mut control = self.claimed();
+        let mut control = self.unverified_control();
         if control.digest.is_none()
             && (control.is_authenticated() || self.header.peek(MESSAGE_DIGEST).is_some())
         {
@@ -111,9 +111,9 @@ impl<'a> Opening<'a> {
             Ok(Message::Sccrq(sccrq)) => Ok(First::Request(Box::new(Request { sccrq, control }))),
             Ok(_) => Err(Rejection::Unreadable),
             Err(fault) => match fault.reaction() {
-                Reaction::StopTunnel(result) => {
-                    Err(Rejection::Refused(refusal(&control, local, secrets, result)))
-                }
+                Reaction::StopTunnel(result) => Err(Rejection::Refused(build_refusal(
+                    &control, local, secrets, result,
+                ))),
                 _ => Err(Rejection::Unreadable),
             },
         }
@@ -122,22 +122,22 @@ impl<'a> Opening<'a> {
     /// Builds the StopCCN that refuses an SCCRQ, without verifying the SCCRQ. Returns `None` for other
     /// messages, or if the peer's Control Connection ID is missing.
     pub fn refuse(&self, local: TunnelId, secrets: &Secrets, result: ResultCode) -> Option<Refusal> {
-        let control = self.claimed();
+        let control = self.unverified_control();
         let is_answerable =
             self.header.message_type() == Some(MessageType::Sccrq.wire()) && control.peer_id != 0;
-        is_answerable.then(|| refusal(&control, local, secrets, result))
+        is_answerable.then(|| build_refusal(&control, local, secrets, result))
     }
 
     /// Returns the unverified peer parameters that can be read without a secret. The peer's nonce is also
     /// used as a placeholder for the local nonce.
-    fn claimed(&self) -> Control {
-        let style = digest::style(self.header.message);
+    fn unverified_control(&self) -> Control {
+        let style = digest::digest_format(self.header.message);
         let mut control = Control {
             digest: style.map(|style| style.algorithm),
             has_cisco_digest: style.is_some_and(|style| style.is_cisco),
             ..Control::default()
         };
-        control.learn(&Attributes::collect_v3(
+        control.store_peer_parameters(&Attributes::collect_v3(
             MessageType::Sccrq,
             self.header.body(),
             &Context::default(),
@@ -160,7 +160,7 @@ impl Request {
 
     /// Builds the StopCCN that refuses the connection. `local` is an arbitrary tunnel ID.
     pub fn refuse(&self, local: TunnelId, secrets: &Secrets, result: ResultCode) -> Refusal {
-        refusal(&self.control, local, secrets, result)
+        build_refusal(&self.control, local, secrets, result)
     }
 
     pub(crate) fn control(&self, local: Local) -> Control {
@@ -179,7 +179,7 @@ impl Request {
 
 /// Builds a StopCCN in reply to an SCCRQ. The peer never receives a local nonce, so the digest includes
 /// neither nonce.
-fn refusal(control: &Control, local: TunnelId, secrets: &Secrets, result: ResultCode) -> Refusal {
+fn build_refusal(control: &Control, local: TunnelId, secrets: &Secrets, result: ResultCode) -> Refusal {
     let control = Control {
         peer_nonce: Vec::new(),
         ..control.clone()

@@ -98,6 +98,6 @@ impl Pseudowire {
 }
 
 /// Returns the value of a 32-bit ID AVP, or `None` if it is missing or 0.
-pub(crate) fn id(attributes: &Attributes<'_>, attribute: u16) -> Option<u32> {
+pub(crate) fn nonzero_id(attributes: &Attributes<'_>, attribute: u16) -> Option<u32> {
     attributes.u32(attribute).filter(|id| *id != 0)
 }

@@ -1,7 +1,7 @@
 //! Stores the pseudowires of one control connection, and maps the peer's 32-bit Session IDs to 16-bit
 //! handles.
 //!
-//! An entry outlives its call, because the CDN is encoded after the call has been removed. [`Wires::sweep`]
+//! An entry outlives its call, because the CDN is encoded after the call has been removed. [`PseudowireTable::sweep`]
 //! deletes these stale entries each time the table has doubled in size.
 
 use std::collections::BTreeMap;
@@ -11,11 +11,11 @@ use crate::call::Calls;
 use crate::ids::SessionId;
 
 /// Number of entries added to the sweep threshold, so that a small table is not swept constantly.
-const SLACK: usize = 16;
+const SWEEP_SLACK: usize = 16;
 
 /// The pseudowires of one control connection, indexed by handle and by the peer's Session ID.
 #[derive(Debug, Default)]
-pub(crate) struct Wires {
+pub(crate) struct PseudowireTable {
     by_handle: BTreeMap<SessionId, Pseudowire>,
     handles: BTreeMap<u32, SessionId>,
     /// Locally initiated calls that the peer has not answered yet, by local session ID.
@@ -24,7 +24,7 @@ pub(crate) struct Wires {
     sweep_at: usize,
 }
 
-impl Wires {
+impl PseudowireTable {
     pub(crate) fn get(&self, handle: SessionId) -> Option<&Pseudowire> {
         self.by_handle.get(&handle)
     }
@@ -81,6 +81,7 @@ impl Wires {
             .retain(|_, handle| self.by_handle.contains_key(handle));
         self.placed
             .retain(|local, _| calls.get(*local).is_some_and(|call| call.peer.is_none()));
-        self.sweep_at = (2 * (self.by_handle.len() + self.placed.len()) + SLACK).min(usize::from(u16::MAX));
+        self.sweep_at =
+            (2 * (self.by_handle.len() + self.placed.len()) + SWEEP_SLACK).min(usize::from(u16::MAX));
     }
 }

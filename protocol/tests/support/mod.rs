@@ -39,7 +39,7 @@ impl Random {
 
 /// Loss, duplication and delay of the simulated network.
 #[derive(Clone, Copy, Debug)]
-pub struct Path {
+pub struct NetworkConditions {
     /// Percent lost.
     pub loss: u64,
     /// Percent delivered twice.
@@ -48,12 +48,12 @@ pub struct Path {
     pub delay_ms: (u64, u64),
 }
 
-pub const CLEAN: Path = Path {
+pub const CLEAN: NetworkConditions = NetworkConditions {
     loss: 0,
     duplicates: 0,
     delay_ms: (5, 5),
 };
-pub const LOSSY: Path = Path {
+pub const LOSSY: NetworkConditions = NetworkConditions {
     loss: 5,
     duplicates: 2,
     delay_ms: (1, 60),
@@ -75,13 +75,13 @@ impl Side {
 }
 
 /// A LAC and an LNS with one tunnel. Progress is committed immediately, except on the `withheld` side.
-pub struct Pair {
+pub struct ConnectionPair {
     pub now: Duration,
     pub lac: Connection,
     pub lns: Option<Connection>,
     pub lns_settings: Settings,
     pub events: Vec<(Duration, Side, Event)>,
-    pub path: Path,
+    pub path: NetworkConditions,
     pub random: Random,
     /// The side whose progress is not committed, so that its output is held back.
     pub withheld: Option<Side>,
@@ -120,13 +120,13 @@ pub fn dial(serial: u32) -> Dial {
     }
 }
 
-/// Returns the session ID that the LNS of a [`Pair`] assigns to the peer's call.
-pub fn answer_id(peer: SessionId) -> SessionId {
+/// Returns the session ID that the LNS of a [`ConnectionPair`] assigns to the peer's call.
+pub fn lns_session_id(peer: SessionId) -> SessionId {
     session(peer.get() + 1000)
 }
 
-impl Pair {
-    pub fn new(lac: Settings, lns: Settings, path: Path, seed: u64) -> Self {
+impl ConnectionPair {
+    pub fn new(lac: Settings, lns: Settings, path: NetworkConditions, seed: u64) -> Self {
         let now = Duration::from_secs(100);
         Self {
             now,
@@ -155,7 +155,7 @@ impl Pair {
             let now = self.now;
             while let Some(entry) = self.in_flight.first_entry().filter(|entry| entry.key().0 <= now) {
                 let (to, octets) = entry.remove();
-                self.arrive(to, &octets);
+                self.deliver(to, &octets);
                 self.settle();
             }
             self.lac.handle_timeout(now);
@@ -180,7 +180,7 @@ impl Pair {
             .min()
     }
 
-    fn arrive(&mut self, to: Side, octets: &[u8]) {
+    fn deliver(&mut self, to: Side, octets: &[u8]) {
         let now = self.now;
         match (to, &mut self.lns) {
             (Side::Lac, _) => drop(self.lac.handle_input(now, octets)),
@@ -206,7 +206,7 @@ impl Pair {
         while let Some(event) = connection.poll_event() {
             if let (Event::CallRequested { peer, .. }, true) = (&event, self.takes_calls) {
                 connection
-                    .accept_call(now, *peer, answer_id(*peer))
+                    .accept_call(now, *peer, lns_session_id(*peer))
                     .expect("the call is new");
             }
             self.events.push((now, side, event));

@@ -12,13 +12,13 @@ use super::{dial, session, tunnel};
 
 /// A message that the connection sent: its header and, unless it was a ZLB, its body.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Sent {
+pub struct SentMessage {
     pub header: ControlHeader,
     pub message: Option<Message>,
 }
 
 /// The peer and the connection under test.
-pub struct Scripted {
+pub struct ScriptedPeer {
     pub now: Duration,
     pub connection: Connection,
     /// The peer's next Ns.
@@ -31,18 +31,18 @@ pub fn secret() -> Secret {
     Secret::new("tunnel-secret")
 }
 
-pub fn plain() -> Settings {
+pub fn settings_without_secret() -> Settings {
     Settings {
         setup_timeout: Duration::from_secs(60),
         ..Settings::default()
     }
 }
 
-pub fn challenging() -> Settings {
+pub fn settings_with_challenge() -> Settings {
     Settings {
         secret: Some(secret()),
         challenge: Some([0x5a; 16]),
-        ..plain()
+        ..settings_without_secret()
     }
 }
 
@@ -101,7 +101,7 @@ pub fn body(message_type: u16, avps: &[(bool, u16, u16, &[u8])]) -> Vec<u8> {
     out
 }
 
-impl Scripted {
+impl ScriptedPeer {
     /// An LNS that has answered `sccrq`.
     pub fn lns(settings: Settings, sccrq: &Sccrq) -> Result<Self, Refusal> {
         let now = Duration::from_secs(1000);
@@ -128,7 +128,7 @@ impl Scripted {
 
     /// An LNS with an open tunnel and no authentication.
     pub fn open() -> Self {
-        Self::open_with(plain())
+        Self::open_with(settings_without_secret())
     }
 
     pub fn open_with(settings: Settings) -> Self {
@@ -143,7 +143,7 @@ impl Scripted {
     /// arrived.
     pub fn with_call(connected: bool) -> Self {
         let mut lns = Self::open();
-        lns.offer(0x3003, 0x4004);
+        lns.request_call(0x3003, 0x4004);
         if connected {
             lns.send(Some(0x4004), &iccn());
             assert_eq!(lns.events().len(), 1);
@@ -152,7 +152,7 @@ impl Scripted {
     }
 
     /// Sends an ICRQ and makes the connection accept the call.
-    pub fn offer(&mut self, peer: u16, local: u16) -> Vec<Sent> {
+    pub fn request_call(&mut self, peer: u16, local: u16) -> Vec<SentMessage> {
         self.send(None, &icrq(peer));
         self.events();
         self.connection
@@ -163,14 +163,14 @@ impl Scripted {
 
     /// A LAC with an open tunnel.
     pub fn open_lac() -> Self {
-        let mut lac = Self::lac(plain());
+        let mut lac = Self::lac(settings_without_secret());
         lac.drain();
         lac.send(None, &Message::Sccrp(sccrp()));
         assert!(lac.events().contains(&Event::Established));
         lac
     }
 
-    pub fn send(&mut self, session: Option<u16>, message: &Message) -> Vec<Sent> {
+    pub fn send(&mut self, session: Option<u16>, message: &Message) -> Vec<SentMessage> {
         let encoded = message.encode(
             ControlHeader {
                 tunnel: None,
@@ -184,13 +184,13 @@ impl Scripted {
     }
 
     /// Sends `body` with the next Ns, acknowledging all received messages. Returns the replies.
-    pub fn send_body(&mut self, session: Option<u16>, body: &[u8]) -> Vec<Sent> {
+    pub fn send_body(&mut self, session: Option<u16>, body: &[u8]) -> Vec<SentMessage> {
         let ns = self.ns;
         self.ns = self.ns.wrapping_add(1);
-        self.send_numbered(ns, session, body)
+        self.send_with_ns(ns, session, body)
     }
 
-    pub fn send_numbered(&mut self, ns: u16, session: Option<u16>, body: &[u8]) -> Vec<Sent> {
+    pub fn send_with_ns(&mut self, ns: u16, session: Option<u16>, body: &[u8]) -> Vec<SentMessage> {
         let header = ControlHeader {
             tunnel: Some(self.connection.local()),
             session: session.and_then(SessionId::new),
@@ -206,7 +206,7 @@ impl Scripted {
     }
 
     /// Advances time, runs the timers and returns the messages that the connection sent.
-    pub fn wait(&mut self, span: Duration) -> Vec<Sent> {
+    pub fn wait(&mut self, span: Duration) -> Vec<SentMessage> {
         let end = self.now + span;
         let mut out = Vec::new();
         while let Some(due) = self.connection.poll_timeout().filter(|due| *due <= end) {
@@ -224,7 +224,7 @@ impl Scripted {
 
     /// Commits the connection's progress and returns the messages that it sends. The peer's next message
     /// acknowledges them.
-    pub fn drain(&mut self) -> Vec<Sent> {
+    pub fn drain(&mut self) -> Vec<SentMessage> {
         self.connection.accept(self.now, self.connection.progress());
         let mut out = Vec::new();
         while let Some(octets) = self.connection.poll_transmit(self.now) {
@@ -236,7 +236,7 @@ impl Scripted {
             if message.is_some() {
                 self.nr = packet.header.ns.wrapping_add(1);
             }
-            out.push(Sent {
+            out.push(SentMessage {
                 header: packet.header,
                 message,
             });
@@ -260,7 +260,7 @@ pub fn sccrp() -> Sccrp {
 }
 
 /// Builds the SCCCN with the correct response to the challenge in the sent SCCRP.
-pub fn response_to(sent: &[Sent], secret: &Secret) -> Scccn {
+pub fn response_to(sent: &[SentMessage], secret: &Secret) -> Scccn {
     let challenge = sent.iter().find_map(|sent| match &sent.message {
         Some(Message::Sccrp(sccrp)) => sccrp.challenge.clone(),
         _ => None,
@@ -272,9 +272,9 @@ pub fn response_to(sent: &[Sent], secret: &Secret) -> Scccn {
 }
 
 /// Returns the result and error codes of the StopCCN, which must be the only message in `sent`.
-pub fn stopped(sent: &[Sent]) -> (u16, Option<u16>) {
+pub fn expect_stopccn(sent: &[SentMessage]) -> (u16, Option<u16>) {
     let [
-        Sent {
+        SentMessage {
             message: Some(Message::StopCcn(StopCcn { result, .. })),
             ..
         },
@@ -287,9 +287,9 @@ pub fn stopped(sent: &[Sent]) -> (u16, Option<u16>) {
 
 /// Returns the header's session ID and the result and error codes of the CDN, which must be the only message
 /// in `sent`.
-pub fn disconnected(sent: &[Sent]) -> (u16, u16, Option<u16>) {
+pub fn expect_cdn(sent: &[SentMessage]) -> (u16, u16, Option<u16>) {
     let [
-        Sent {
+        SentMessage {
             header,
             message: Some(Message::Cdn(cdn)),
         },
@@ -305,11 +305,11 @@ pub fn disconnected(sent: &[Sent]) -> (u16, u16, Option<u16>) {
 }
 
 /// Returns whether `sent` is a single ZLB with this Nr.
-pub fn only_acknowledged(sent: &[Sent], nr: u16) -> bool {
-    matches!(sent, [Sent { header, message: None }] if header.nr == nr)
+pub fn only_acknowledged(sent: &[SentMessage], nr: u16) -> bool {
+    matches!(sent, [SentMessage { header, message: None }] if header.nr == nr)
 }
 
-pub fn icrp_id(sent: &[Sent]) -> Option<(u16, u16)> {
+pub fn icrp_id(sent: &[SentMessage]) -> Option<(u16, u16)> {
     sent.iter().find_map(|sent| match &sent.message {
         Some(Message::Icrp(Icrp { assigned_session_id })) => Some((
             sent.header.session.map_or(0, SessionId::get),
@@ -319,7 +319,7 @@ pub fn icrp_id(sent: &[Sent]) -> Option<(u16, u16)> {
     })
 }
 
-pub fn refused(refusal: &Refusal) -> (TunnelId, u16, Option<u16>) {
+pub fn decode_refusal(refusal: &Refusal) -> (TunnelId, u16, Option<u16>) {
     let Ok(Packet::Control(packet)) = header::decode(&refusal.octets) else {
         panic!("a control message")
     };

@@ -28,7 +28,7 @@ const SHA1: [&str; 4] = [
     "01 faa01b7c6695b3f1711392db45f2a4d6d8aa7a38",
 ];
 
-fn exchange(digests: [&str; 4]) -> [Vec<u8>; 4] {
+fn setup_messages(digests: [&str; 4]) -> [Vec<u8>; 4] {
     let [sccrq, sccrp, scccn, ack] = digests.map(|digest| avp(59, hex(digest)));
     let opening = |digest, name, router: u32, id: u32, nonce| {
         [
@@ -37,21 +37,26 @@ fn exchange(digests: [&str; 4]) -> [Vec<u8>; 4] {
             avp(60, router.to_be_bytes()),
             avp(61, id.to_be_bytes()),
             avp(62, [0, 5]),
-            avp(73, local(0, nonce).nonce),
+            avp(73, local_params(0, nonce).nonce),
         ]
     };
     [
-        message(0, (0, 0), 1, &opening(sccrq, "a", 1, THEIRS, 0xa0)),
-        message(THEIRS, (0, 1), 2, &opening(sccrp, "b", 2, OURS, 0xb0)),
-        message(OURS, (1, 1), 3, &[scccn]),
-        message(THEIRS, (1, 2), 20, &[ack]),
+        message(0, (0, 0), 1, &opening(sccrq, "a", 1, THEIR_CONNECTION, 0xa0)),
+        message(
+            THEIR_CONNECTION,
+            (0, 1),
+            2,
+            &opening(sccrp, "b", 2, OUR_CONNECTION, 0xb0),
+        ),
+        message(OUR_CONNECTION, (1, 1), 3, &[scccn]),
+        message(THEIR_CONNECTION, (1, 2), 20, &[ack]),
     ]
 }
 
 fn established() -> Peer {
-    let [sccrq, _, scccn, _] = exchange(MD5);
+    let [sccrq, _, scccn, _] = setup_messages(MD5);
     let mut peer = Peer::open(&sccrq, SECRET).expect("authentic");
-    peer.take();
+    peer.drain();
     peer.input(&scccn);
     peer
 }
@@ -72,12 +77,17 @@ fn signed(mut message: Vec<u8>, secret: &str, nonces: &[u8]) -> Vec<u8> {
 }
 
 fn nonces(first: u8, second: u8) -> Vec<u8> {
-    [local(0, first).nonce, local(0, second).nonce].concat()
+    [local_params(0, first).nonce, local_params(0, second).nonce].concat()
 }
 
 fn from_peer(kind: u16, avps: &[Vec<u8>]) -> Vec<u8> {
     signed(
-        message(OURS, (2, 1), kind, &[&[avp(59, [0; 17])], avps].concat()),
+        message(
+            OUR_CONNECTION,
+            (2, 1),
+            kind,
+            &[&[avp(59, [0; 17])], avps].concat(),
+        ),
         "holdfast",
         &nonces(0xa0, 0xb0),
     )
@@ -86,14 +96,18 @@ fn from_peer(kind: u16, avps: &[Vec<u8>]) -> Vec<u8> {
 #[test]
 fn v_13_both_roles_produce_the_known_digests() {
     for (algorithm, digests) in [(Algorithm::Md5, MD5), (Algorithm::Sha1, SHA1)] {
-        let [sccrq, sccrp, scccn, ack] = exchange(digests);
+        let [sccrq, sccrp, scccn, ack] = setup_messages(digests);
         let mut answering = Peer::open(&sccrq, SECRET).expect("authentic");
         assert_eq!(
-            answering.take().iter().map(Sent::kind).collect::<Vec<_>>(),
+            answering
+                .drain()
+                .iter()
+                .map(SentMessage::kind)
+                .collect::<Vec<_>>(),
             [2],
             "V-15: no ACK comes first"
         );
-        assert_eq!(answering.input(&scccn), [Sent(ack)]);
+        assert_eq!(answering.input(&scccn), [SentMessage(ack)]);
         assert_eq!(answering.connection.state(), State::Established);
 
         let (own, offer) = (
@@ -106,27 +120,27 @@ fn v_13_both_roles_produce_the_known_digests() {
         let mut dialling = Peer::of(Connection::initiate_v3(
             settings(SECRET),
             NOW,
-            (own, local(0x1111, 0xa0)),
+            (own, local_params(0x1111, 0xa0)),
             offer,
         ));
-        assert!(Peer::open(&dialling.take()[0].0, SECRET).is_ok());
-        assert_eq!(dialling.input(&sccrp), [Sent(scccn)]);
+        assert!(Peer::open(&dialling.drain()[0].0, SECRET).is_ok());
+        assert_eq!(dialling.input(&sccrp), [SentMessage(scccn)]);
     }
     assert_eq!(
-        Peer::established().say(6, &[])[0].0,
+        Peer::established().send(6, &[])[0].0,
         hex("c803 000c 11111111 0001 0003"),
         "a ZLB without digests"
     );
 }
 
 #[test]
-fn v_09_a_secret_needs_a_nonce_or_a_challenge() {
-    let checksum = signed(message(0, (0, 0), 1, &identity(&[avp(59, [0; 17])])), "", &[]);
-    for sccrq in [message(0, (0, 0), 1, &identity(&[])), checksum] {
+fn v_09_sccrq_without_nonce_or_challenge_is_refused_if_a_secret_is_set() {
+    let checksum = signed(message(0, (0, 0), 1, &setup_avps(&[avp(59, [0; 17])])), "", &[]);
+    for sccrq in [message(0, (0, 0), 1, &setup_avps(&[])), checksum] {
         let Err(Rejection::Refused(refusal)) = Peer::open(&sccrq, SECRET) else {
             panic!("it is not refused")
         };
-        assert_eq!(Sent(refusal.octets).result(), (4, 4, 0));
+        assert_eq!(SentMessage(refusal.octets).result(), (4, 4, 0));
     }
 }
 
@@ -138,14 +152,19 @@ fn v_10_v_12_a_message_without_the_right_digest_has_no_effect() {
         changed[at] ^= 2;
         changed
     };
-    let late = message(OURS, (2, 1), 6, &[avp(36, [0; 16]), hello[20..].to_vec()]);
-    let short = message(OURS, (2, 1), 6, &[avp(59, [0; 9])]);
+    let late = message(
+        OUR_CONNECTION,
+        (2, 1),
+        6,
+        &[avp(36, [0; 16]), hello[20..].to_vec()],
+    );
+    let short = message(OUR_CONNECTION, (2, 1), 6, &[avp(59, [0; 9])]);
     let zlb = hex("c803 000c 22222222 0002 0001");
     for wrong in [
         changed(11),
         changed(26),
         changed(42),
-        message(OURS, (2, 1), 6, &[]),
+        message(OUR_CONNECTION, (2, 1), 6, &[]),
         late,
         short,
         zlb,
@@ -164,7 +183,7 @@ fn v_10_v_12_a_message_without_the_right_digest_has_no_effect() {
     }
     for secret in [Some("another"), None] {
         assert_eq!(
-            Peer::open(&exchange(MD5)[0], secret).err(),
+            Peer::open(&setup_messages(MD5)[0], secret).err(),
             Some(Rejection::Digest(DigestError::Wrong))
         );
     }
@@ -172,11 +191,11 @@ fn v_10_v_12_a_message_without_the_right_digest_has_no_effect() {
 
 #[test]
 fn v_11_without_a_secret_a_digest_is_a_checksum() {
-    for nonce in [None, Some(avp(73, local(0, 0xa0).nonce))] {
+    for nonce in [None, Some(avp(73, local_params(0, 0xa0).nonce))] {
         let first: Vec<_> = [avp(59, [0; 17])].into_iter().chain(nonce.clone()).collect();
-        let mut peer =
-            Peer::open(&signed(message(0, (0, 0), 1, &identity(&first)), "", &[]), None).expect("acceptable");
-        let sccrp = peer.take().remove(0);
+        let mut peer = Peer::open(&signed(message(0, (0, 0), 1, &setup_avps(&first)), "", &[]), None)
+            .expect("acceptable");
+        let sccrp = peer.drain().remove(0);
         let used = if nonce.is_some() {
             nonces(0xb0, 0xa0)
         } else {
@@ -191,7 +210,7 @@ fn v_11_without_a_secret_a_digest_is_a_checksum() {
 
 #[test]
 fn v_15_a_refusal_is_signed_without_nonces() {
-    let sccrq = &exchange(MD5)[0];
+    let sccrq = &setup_messages(MD5)[0];
     let refusal = Opening::of(sccrq)
         .and_then(|opening| opening.refuse(TUNNEL, &secrets(SECRET, None), ResultCode::new(4)));
     let stop = refusal.expect("it can be addressed").octets;
@@ -202,7 +221,7 @@ fn v_15_a_refusal_is_signed_without_nonces() {
 }
 
 #[test]
-fn v_16_a_successor_signs_each_copy_with_its_nr() {
+fn v_16_restored_connection_signs_retransmissions_with_the_new_nr() {
     let mut peer = established();
     let first = peer.input(&from_peer(10, &icrq(&[]))).remove(0);
     let (control, wire) = (
@@ -218,7 +237,7 @@ fn v_16_a_successor_signs_each_copy_with_its_nr() {
         wire_of,
     ));
     heir.input(&signed(
-        message(OURS, (3, 1), 6, &[avp(59, [0; 17])]),
+        message(OUR_CONNECTION, (3, 1), 6, &[avp(59, [0; 17])]),
         "holdfast",
         &nonces(0xa0, 0xb0),
     ));
@@ -230,12 +249,17 @@ fn v_16_a_successor_signs_each_copy_with_its_nr() {
 }
 
 #[test]
-fn v_17_one_right_digest_of_two_is_enough() {
+fn v_17_one_valid_digest_of_two_is_enough() {
     let digests = [
         "00 56b5bba9666a883e31ac8c9a79f732ca",
         "01 23a133e1dc4348c262c0812a6be4b372e3436ad3",
     ];
-    let hello = message(OURS, (2, 1), 6, &digests.map(|digest| avp(59, hex(digest))));
+    let hello = message(
+        OUR_CONNECTION,
+        (2, 1),
+        6,
+        &digests.map(|digest| avp(59, hex(digest))),
+    );
     for (current, previous, length) in [
         ("holdfast", None, Some(43)),
         ("next", None, Some(43)),
@@ -253,7 +277,7 @@ fn v_17_one_right_digest_of_two_is_enough() {
 }
 
 #[test]
-fn a_secret_that_is_removed_does_not_become_the_empty_one() {
+fn removed_secret_is_not_treated_as_an_empty_secret() {
     let mut peer = established();
     peer.connection.set_secrets(secrets(None, None));
     assert_eq!(
@@ -267,13 +291,13 @@ fn a_secret_that_is_removed_does_not_become_the_empty_one() {
 }
 
 #[test]
-fn v_20_a_challenge_is_answered_and_returned() {
+fn v_20_challenge_gets_a_response_and_a_counter_challenge() {
     let secret = Secret::new("holdfast");
     let right = challenge::response(MessageType::Scccn, &secret, &[0x5a; 16]);
     for (response, state) in [(right, State::Established), ([0; 16], State::Closing)] {
         let mut peer =
-            Peer::open(&message(0, (0, 0), 1, &identity(&[avp(11, [9; 16])])), SECRET).expect("acceptable");
-        let sccrp = peer.take().remove(0);
+            Peer::open(&message(0, (0, 0), 1, &setup_avps(&[avp(11, [9; 16])])), SECRET).expect("acceptable");
+        let sccrp = peer.drain().remove(0);
         assert_eq!(
             sccrp.get(0, 13),
             Some(&challenge::response(MessageType::Sccrp, &secret, &[9; 16])[..])
@@ -282,7 +306,7 @@ fn v_20_a_challenge_is_answered_and_returned() {
             (sccrp.get(0, 11), sccrp.get(0, 59)),
             (Some(&[0x5a; 16][..]), None)
         );
-        peer.say(3, &[avp(13, response)]);
+        peer.send(3, &[avp(13, response)]);
         assert_eq!(peer.connection.state(), state);
     }
 }
@@ -290,7 +314,7 @@ fn v_20_a_challenge_is_answered_and_returned() {
 #[test]
 fn v_21_hidden_avps_need_authentication_and_a_vector() {
     let hidden = avp_with(0xc000, 0, 66, hex("75bf868e773682411fd65b6b7fd19beb8060b545"));
-    let both = [avp(36, local(0, 0xc0).nonce), hidden.clone()];
+    let both = [avp(36, local_params(0, 0xc0).nonce), hidden.clone()];
     let mut peer = established();
     peer.input(&from_peer(10, &icrq(&both)));
     assert_eq!(
@@ -301,5 +325,5 @@ fn v_21_hidden_avps_need_authentication_and_a_vector() {
         established().input(&from_peer(10, &icrq(&[hidden])))[0].kind(),
         14
     );
-    assert_eq!(Peer::established().say(10, &icrq(&both))[0].kind(), 14);
+    assert_eq!(Peer::established().send(10, &icrq(&both))[0].kind(), 14);
 }

@@ -12,14 +12,14 @@ pub const TUNNEL: TunnelId = TunnelId::new(0x2222).expect("not zero");
 pub const SESSION: SessionId = SessionId::new(5).expect("not zero");
 
 /// The Control Connection IDs and Session IDs of the connection and of its peer.
-pub const OURS: u32 = 0x2222_2222;
-pub const THEIRS: u32 = 0x1111_1111;
+pub const OUR_CONNECTION: u32 = 0x2222_2222;
+pub const THEIR_CONNECTION: u32 = 0x1111_1111;
 pub const OUR_SESSION: u32 = 0x2222_0005;
 pub const THEIR_SESSION: u32 = 0x7000_0001;
 
 /// A message that the connection under test sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Sent(pub Vec<u8>);
+pub struct SentMessage(pub Vec<u8>);
 
 pub struct Peer {
     pub connection: Connection,
@@ -61,20 +61,20 @@ pub fn message(id: u32, (ns, nr): (u16, u16), kind: u16, avps: &[Vec<u8>]) -> Ve
 
 /// Returns `first`, followed by the AVPs that an SCCRQ or SCCRP requires. An AVP in `first` overrides a later
 /// one of the same type.
-pub fn identity(first: &[Vec<u8>]) -> Vec<Vec<u8>> {
+pub fn setup_avps(first: &[Vec<u8>]) -> Vec<Vec<u8>> {
     [
         first,
         &[
             avp(7, "a"),
             avp(60, [0; 4]),
-            avp(61, THEIRS.to_be_bytes()),
+            avp(61, THEIR_CONNECTION.to_be_bytes()),
             avp(62, [0, 7]),
         ],
     ]
     .concat()
 }
 
-pub fn ids(ours: u32, first: &[Vec<u8>]) -> Vec<Vec<u8>> {
+pub fn session_id_avps(ours: u32, first: &[Vec<u8>]) -> Vec<Vec<u8>> {
     [
         first,
         &[avp(63, THEIR_SESSION.to_be_bytes()), avp(64, ours.to_be_bytes())],
@@ -84,14 +84,14 @@ pub fn ids(ours: u32, first: &[Vec<u8>]) -> Vec<Vec<u8>> {
 
 pub fn icrq(first: &[Vec<u8>]) -> Vec<Vec<u8>> {
     [
-        ids(0, first),
+        session_id_avps(0, first),
         vec![avp(15, [0; 4]), avp(68, [0, 7]), avp(66, "line"), avp(71, [0, 3])],
     ]
     .concat()
 }
 
 /// Returns local parameters whose nonce bytes count up from `first`.
-pub fn local(id_suffix: u16, first: u8) -> Local {
+pub fn local_params(id_suffix: u16, first: u8) -> Local {
     Local {
         router_id: 2,
         id_suffix,
@@ -114,10 +114,10 @@ pub fn settings(secret: Option<&str>) -> Settings {
     }
 }
 
-impl Sent {
+impl SentMessage {
     /// Returns the message type, or 0 for a ZLB.
     pub fn kind(&self) -> u32 {
-        self.number(0).unwrap_or(0)
+        self.integer_avp(0).unwrap_or(0)
     }
 
     pub fn get(&self, vendor: u16, number: u16) -> Option<&[u8]> {
@@ -126,7 +126,7 @@ impl Sent {
             .map(|avp| avp.value)
     }
 
-    pub fn number(&self, number: u16) -> Option<u32> {
+    pub fn integer_avp(&self, number: u16) -> Option<u32> {
         Some(
             self.get(0, number)?
                 .iter()
@@ -164,7 +164,7 @@ impl Peer {
             settings(secret),
             None,
             NOW,
-            (TUNNEL, local(0x2222, 0xb0)),
+            (TUNNEL, local_params(0x2222, 0xb0)),
             &request,
         );
         Ok(Self {
@@ -175,32 +175,32 @@ impl Peer {
 
     /// Creates an established connection without a secret.
     pub fn established() -> Self {
-        let mut peer = Self::open(&message(0, (0, 0), 1, &identity(&[])), None).expect("acceptable");
-        peer.take();
-        peer.say(3, &[]);
+        let mut peer = Self::open(&message(0, (0, 0), 1, &setup_avps(&[])), None).expect("acceptable");
+        peer.drain();
+        peer.send(3, &[]);
         peer
     }
 
     /// Creates an established connection with a call that is waiting for its ICCN.
-    pub fn called(first: &[Vec<u8>]) -> Self {
+    pub fn with_pending_call(first: &[Vec<u8>]) -> Self {
         let mut peer = Self::established();
-        assert_eq!(peer.say(10, &icrq(first))[0].kind(), 11);
+        assert_eq!(peer.send(10, &icrq(first))[0].kind(), 11);
         peer
     }
 
     /// Sends the next message, and returns the answers.
-    pub fn say(&mut self, kind: u16, avps: &[Vec<u8>]) -> Vec<Sent> {
+    pub fn send(&mut self, kind: u16, avps: &[Vec<u8>]) -> Vec<SentMessage> {
         self.ns += 1;
-        self.input(&message(OURS, (self.ns - 1, self.nr), kind, avps))
+        self.input(&message(OUR_CONNECTION, (self.ns - 1, self.nr), kind, avps))
     }
 
-    pub fn input(&mut self, datagram: &[u8]) -> Vec<Sent> {
+    pub fn input(&mut self, datagram: &[u8]) -> Vec<SentMessage> {
         let _ = self.connection.handle_input(NOW, datagram);
-        self.take()
+        self.drain()
     }
 
     /// Accepts any call, and returns what the connection sends.
-    pub fn take(&mut self) -> Vec<Sent> {
+    pub fn drain(&mut self) -> Vec<SentMessage> {
         while let Some(event) = self.connection.poll_extended_event() {
             if let ExtendedEvent::Basic(Event::CallRequested { peer, .. }) = event {
                 self.connection
@@ -211,7 +211,7 @@ impl Peer {
         }
         self.connection.accept(NOW, self.connection.progress());
         let sent: Vec<_> = std::iter::from_fn(|| self.connection.poll_transmit(NOW))
-            .map(Sent)
+            .map(SentMessage)
             .collect();
         self.nr += sent.iter().filter(|sent| !matches!(sent.kind(), 0 | 20)).count() as u16;
         sent

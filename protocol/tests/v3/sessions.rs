@@ -6,21 +6,21 @@ use holdfast_protocol::{Connection, Dial, Event, ExtendedEvent, SessionId};
 
 use crate::peer::*;
 
-const PLACED: SessionId = SessionId::new(6).expect("not zero");
+const PLACED_SESSION: SessionId = SessionId::new(6).expect("not zero");
 
-fn wire(peer: &Peer) -> &Pseudowire {
+fn pseudowire_of(peer: &Peer) -> &Pseudowire {
     peer.connection.pseudowire(SESSION).expect("a call")
 }
 
 fn refusal(first: &[Vec<u8>]) -> (u32, u8, u8) {
-    let cdn = Peer::established().say(10, &icrq(first)).remove(0);
-    assert_eq!(cdn.number(64), Some(THEIR_SESSION));
+    let cdn = Peer::established().send(10, &icrq(first)).remove(0);
+    assert_eq!(cdn.integer_avp(64), Some(THEIR_SESSION));
     cdn.result()
 }
 
 /// Creates a connection to a peer that advertises the pseudowire type `listed`, and requests the circuit
 /// `line`.
-fn dialled(listed: u8, tie_breaker: Option<u64>) -> (Peer, Vec<Sent>) {
+fn with_placed_call(listed: u8, tie_breaker: Option<u64>) -> (Peer, Vec<SentMessage>) {
     let offer = Offer {
         digest: None,
         fallback: false,
@@ -28,14 +28,14 @@ fn dialled(listed: u8, tie_breaker: Option<u64>) -> (Peer, Vec<Sent>) {
     let mut peer = Peer::of(Connection::initiate_v3(
         settings(None),
         NOW,
-        (TUNNEL, local(0x2222, 0)),
+        (TUNNEL, local_params(0x2222, 0)),
         offer,
     ));
-    peer.take();
-    peer.say(2, &identity(&[avp(62, [0, listed])]));
-    peer.input(&message(OURS, (1, 2), 20, &[]));
+    peer.drain();
+    peer.send(2, &setup_avps(&[avp(62, [0, listed])]));
+    peer.input(&message(OUR_CONNECTION, (1, 2), 20, &[]));
     let icrq = Icrq {
-        assigned_session_id: PLACED,
+        assigned_session_id: PLACED_SESSION,
         call_serial: 1,
         bearer_type: None,
         physical_channel: None,
@@ -52,32 +52,32 @@ fn dialled(listed: u8, tie_breaker: Option<u64>) -> (Peer, Vec<Sent>) {
         random_vector: None,
     };
     peer.connection
-        .place_pseudowire(NOW, PLACED, dial, wire)
+        .place_pseudowire(NOW, PLACED_SESSION, dial, wire)
         .expect("the tunnel is up");
-    let sent = peer.take();
+    let sent = peer.drain();
     (peer, sent)
 }
 
 #[test]
-fn a_dialling_side_follows_the_format_of_the_icrp() {
-    let (mut peer, sent) = dialled(7, None);
+fn initiator_uses_the_data_format_requested_in_the_icrp() {
+    let (mut peer, sent) = with_placed_call(7, None);
     assert_eq!(
-        [0, 63, 64, 68, 71].map(|number| sent[0].number(number)),
+        [0, 63, 64, 68, 71].map(|number| sent[0].integer_avp(number)),
         [10, 0x2222_0006, 0, 7, 3].map(Some)
     );
     let iccn = peer
-        .say(
+        .send(
             11,
-            &ids(0x2222_0006, &[avp(65, [7; 4]), avp(69, [0, 1]), avp(70, [0, 1])]),
+            &session_id_avps(0x2222_0006, &[avp(65, [7; 4]), avp(69, [0, 1]), avp(70, [0, 1])]),
         )
         .remove(0);
     assert_eq!(
-        [0, 64, 69, 70].map(|number| iccn.number(number)),
+        [0, 64, 69, 70].map(|number| iccn.integer_avp(number)),
         [12, THEIR_SESSION, 1, 2].map(Some)
     );
     let cookie = Cookie::new(&[7; 4]).expect("a valid length");
     assert_eq!(
-        peer.connection.pseudowire(PLACED).map(|wire| wire.send),
+        peer.connection.pseudowire(PLACED_SESSION).map(|wire| wire.send),
         Some(Format {
             cookie,
             sublayer: true,
@@ -88,8 +88,8 @@ fn a_dialling_side_follows_the_format_of_the_icrp() {
 
 #[test]
 fn a_speed_update_has_64_bits_in_both_directions() {
-    let mut peer = Peer::called(&[]);
-    peer.say(12, &ids(OUR_SESSION, &[]));
+    let mut peer = Peer::with_pending_call(&[]);
+    peer.send(12, &session_id_avps(OUR_SESSION, &[]));
     peer.events.clear();
     let speeds = holdfast_protocol::Speeds { tx: 1 << 33, rx: 7 };
     let value = |id: u32| {
@@ -101,7 +101,7 @@ fn a_speed_update_has_64_bits_in_both_directions() {
         .concat()
     };
     let of_another_tunnel = OUR_SESSION + (1 << 16);
-    peer.say(28, &[of_another_tunnel, OUR_SESSION].map(|id| avp(97, value(id))));
+    peer.send(28, &[of_another_tunnel, OUR_SESSION].map(|id| avp(97, value(id))));
     assert_eq!(
         peer.events,
         [ExtendedEvent::SpeedsChanged {
@@ -113,7 +113,7 @@ fn a_speed_update_has_64_bits_in_both_directions() {
     peer.connection
         .report_speeds(SESSION, speeds)
         .expect("it is connected");
-    let sent = peer.take().remove(0);
+    let sent = peer.drain().remove(0);
     assert_eq!(
         (sent.kind(), sent.get(0, 97)),
         (28, Some(&value(THEIR_SESSION)[..]))
@@ -121,15 +121,15 @@ fn a_speed_update_has_64_bits_in_both_directions() {
 }
 
 #[test]
-fn v_08_v_51_speeds_come_in_either_form() {
+fn v_08_v_51_speed_is_read_from_the_32_bit_or_64_bit_avp() {
     let wide = avp_with(0, 0, 74, 5_000_u64.to_be_bytes());
     for (given, speed) in [
         (avp(24, [0, 0, 0, 9]), 9),
         (wide, 5_000),
         (avp_with(0, 0, 74, [1; 4]), 0),
     ] {
-        let mut peer = Peer::called(&[]);
-        peer.say(12, &ids(OUR_SESSION, &[given]));
+        let mut peer = Peer::with_pending_call(&[]);
+        peer.send(12, &session_id_avps(OUR_SESSION, &[given]));
         assert!(
             matches!(peer.events.last(), Some(ExtendedEvent::Basic(Event::CallConnected { iccn, .. })) if iccn.tx_speed == speed),
             "{:?}",
@@ -141,8 +141,11 @@ fn v_08_v_51_speeds_come_in_either_form() {
 #[test]
 fn v_26_v_27_a_cdn_ends_only_a_session_of_its_own_connection() {
     for (named, is_left) in [(OUR_SESSION, false), (0, false), (0x3333_0005, true)] {
-        let mut peer = Peer::called(&[]);
-        assert_eq!(peer.say(14, &ids(named, &[avp(1, [0, 1])]))[0].kind(), 0);
+        let mut peer = Peer::with_pending_call(&[]);
+        assert_eq!(
+            peer.send(14, &session_id_avps(named, &[avp(1, [0, 1])]))[0].kind(),
+            0
+        );
         assert_eq!(
             peer.connection.pseudowire(SESSION).is_some(),
             is_left,
@@ -152,9 +155,9 @@ fn v_26_v_27_a_cdn_ends_only_a_session_of_its_own_connection() {
 }
 
 #[test]
-fn v_28_only_listed_types_are_requested_or_accepted() {
+fn v_28_only_advertised_pseudowire_types_are_requested_or_accepted() {
     assert_eq!(refusal(&[avp(68, [0, 6])]), (14, 14, 0));
-    let (peer, sent) = dialled(5, None);
+    let (peer, sent) = with_placed_call(5, None);
     assert!(
         sent.is_empty()
             && matches!(
@@ -168,13 +171,13 @@ fn v_28_only_listed_types_are_requested_or_accepted() {
 fn v_31_an_icrq_needs_only_its_id_and_type() {
     let mut peer = Peer::established();
     let icrp = peer
-        .say(10, &[avp(63, THEIR_SESSION.to_be_bytes()), avp(68, [0, 7])])
+        .send(10, &[avp(63, THEIR_SESSION.to_be_bytes()), avp(68, [0, 7])])
         .remove(0);
     assert_eq!(
-        [0, 63, 64, 71].map(|number| icrp.number(number)),
+        [0, 63, 64, 71].map(|number| icrp.integer_avp(number)),
         [11, OUR_SESSION, THEIR_SESSION, 3].map(Some)
     );
-    assert!(wire(&peer).is_active());
+    assert!(pseudowire_of(&peer).is_active());
 }
 
 #[test]
@@ -188,14 +191,14 @@ fn v_33_the_lower_tie_breaker_keeps_its_call() {
         (None, None, 14, false),
     ];
     for (ours, theirs, answer, is_kept) in cases {
-        let (mut peer, _) = dialled(7, ours);
+        let (mut peer, _) = with_placed_call(7, ours);
         let first: Vec<_> = theirs
             .iter()
             .map(|value: &u64| avp(5, value.to_be_bytes()))
             .collect();
-        let sent = peer.say(10, &icrq(&first)).remove(0);
+        let sent = peer.send(10, &icrq(&first)).remove(0);
         assert_eq!(
-            (sent.kind(), peer.connection.pseudowire(PLACED).is_some()),
+            (sent.kind(), peer.connection.pseudowire(PLACED_SESSION).is_some()),
             (answer, is_kept),
             "{ours:?} {theirs:?}"
         );
@@ -204,7 +207,7 @@ fn v_33_the_lower_tie_breaker_keeps_its_call() {
 }
 
 #[test]
-fn v_34_v_36_v_52_what_cannot_be_served_is_refused() {
+fn v_34_v_36_v_52_unsupported_session_parameters_are_refused() {
     assert_eq!(
         [0x8000, 0].map(|flags| refusal(&[avp_with(flags, 0, 65, [1; 6])])),
         [(14, 2, 2); 2]
@@ -212,31 +215,31 @@ fn v_34_v_36_v_52_what_cannot_be_served_is_refused() {
     assert_eq!(refusal(&[avp(70, [0, 2])]), (14, 15, 0));
     assert_eq!(refusal(&[avp(69, [0, 2])]), (14, 2, 3));
     assert_eq!(
-        Peer::called(&[]).say(12, &ids(OUR_SESSION, &[avp(70, [0, 2])]))[0].result(),
+        Peer::with_pending_call(&[]).send(12, &session_id_avps(OUR_SESSION, &[avp(70, [0, 2])]))[0].result(),
         (14, 15, 0)
     );
-    assert_eq!(Peer::established().say(7, &icrq(&[]))[0].result(), (14, 5, 0));
+    assert_eq!(Peer::established().send(7, &icrq(&[]))[0].result(), (14, 5, 0));
 }
 
 #[test]
 fn v_42_a_circuit_status_is_sent_only_for_a_connected_call() {
-    let mut peer = Peer::called(&[]);
+    let mut peer = Peer::with_pending_call(&[]);
     assert!(peer.connection.send_circuit_status(SESSION, 0x0c).is_err());
-    peer.say(12, &ids(OUR_SESSION, &[]));
+    peer.send(12, &session_id_avps(OUR_SESSION, &[]));
     peer.connection
         .send_circuit_status(SESSION, 0x0c)
         .expect("it is connected");
-    let sli = peer.take().remove(0);
+    let sli = peer.drain().remove(0);
     assert_eq!(
-        (sli.kind(), sli.number(63), sli.number(71)),
+        (sli.kind(), sli.integer_avp(63), sli.integer_avp(71)),
         (16, Some(OUR_SESSION), Some(0x0c))
     );
 }
 
 #[test]
-fn v_40_v_41_the_last_circuit_status_counts() {
-    let mut peer = Peer::called(&[avp(71, [0, 2])]);
-    assert!(!wire(&peer).is_active());
+fn v_40_v_41_the_most_recent_circuit_status_applies() {
+    let mut peer = Peer::with_pending_call(&[avp(71, [0, 2])]);
+    assert!(!pseudowire_of(&peer).is_active());
     for (status, is_active) in [
         (Some(1), true),
         (None, true),
@@ -246,14 +249,14 @@ fn v_40_v_41_the_last_circuit_status_counts() {
     ] {
         let first: Vec<_> = status.iter().map(|bits| avp(71, [0, *bits])).collect();
         peer.events.clear();
-        peer.say(16, &ids(OUR_SESSION, &first));
+        peer.send(16, &session_id_avps(OUR_SESSION, &first));
         assert_eq!(
-            (wire(&peer).is_active(), peer.events.len()),
+            (pseudowire_of(&peer).is_active(), peer.events.len()),
             (is_active, first.len())
         );
     }
-    peer.say(12, &ids(OUR_SESSION, &[]));
-    assert!(!wire(&peer).is_active());
+    peer.send(12, &session_id_avps(OUR_SESSION, &[]));
+    assert!(!pseudowire_of(&peer).is_active());
 }
 
 #[test]
@@ -261,13 +264,13 @@ fn ended_calls_do_not_use_up_the_handles() {
     let mut peer = Peer::established();
     for (ns, id) in (2..=u16::MAX).chain(0..5000).zip(1_u32..) {
         let refused = message(
-            OURS,
+            OUR_CONNECTION,
             (ns, ns.wrapping_sub(1)),
             10,
             &[avp(63, id.to_be_bytes()), avp(68, [0, 6])],
         );
         peer.nr = 0;
-        assert_eq!(peer.input(&refused)[0].number(64), Some(id));
+        assert_eq!(peer.input(&refused)[0].integer_avp(64), Some(id));
         peer.events.clear();
     }
 }

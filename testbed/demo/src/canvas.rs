@@ -5,7 +5,7 @@
 use std::collections::VecDeque;
 use std::io::{IsTerminal, Write};
 
-use holdfast_lab::cluster::View;
+use holdfast_lab::cluster::ClusterView;
 use holdfast_lab::load_generator::Report;
 
 use super::screen::Screen;
@@ -89,16 +89,16 @@ impl Canvas {
     }
 
     /// Prints a message above the chart.
-    pub fn say(&mut self, text: &str) {
+    pub fn print_message(&mut self, text: &str) {
         self.erase();
-        self.screen.say(text);
+        self.screen.print_message(text);
     }
 
     /// Prints a message, puts `mark` below the next bar, and starts a slow-motion recording.
     pub fn event(&mut self, mark: char, text: &str) {
         self.mark = Some(mark);
         self.slow = self.recent.iter().copied().collect();
-        self.say(text);
+        self.print_message(text);
     }
 
     /// Returns the bars around the last event, one per sample.
@@ -113,7 +113,7 @@ impl Canvas {
     }
 
     /// Draws what the subscribers have seen since the last sample.
-    pub fn sample(&mut self, report: &Report, view: &View) {
+    pub fn sample(&mut self, report: &Report, view: &ClusterView) {
         let now = count(report);
         let height = bar(now.rate_since(self.sample_end) / self.full_rate);
         self.sample_end = now;
@@ -136,7 +136,7 @@ impl Canvas {
             self.draw(report, view);
         } else if self.unsaid == PLAIN_WIDTH {
             self.unsaid = 0;
-            self.screen.say(&self.plain_line(report, view));
+            self.screen.print_message(&self.plain_line(report, view));
         }
     }
 
@@ -148,7 +148,7 @@ impl Canvas {
         (heights, bars().map(|bar| bar.mark).collect())
     }
 
-    fn plain_line(&self, report: &Report, view: &View) -> String {
+    fn plain_line(&self, report: &Report, view: &ClusterView) -> String {
         let (bars, _) = self.bars(PLAIN_WIDTH);
         let groups: Vec<_> = view
             .nodes
@@ -164,7 +164,7 @@ impl Canvas {
         )
     }
 
-    fn draw(&mut self, report: &Report, view: &View) {
+    fn draw(&mut self, report: &Report, view: &ClusterView) {
         let (bars, marks) = self.bars(WIDTH);
         let mut lines = vec![
             String::new(),
@@ -236,7 +236,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_silence_has_no_bar() {
+    fn only_zero_replies_give_an_empty_bar() {
         assert_eq!(bar(0.0), '.');
         assert_eq!(bar(0.001), '▁');
         assert_eq!(bar(0.5), '▄');
@@ -250,7 +250,7 @@ mod tests {
     }
 
     /// Feeds a sample every 20 ms, with one ping per millisecond that is answered except during `silence`.
-    fn play(canvas: &mut Canvas, samples: std::ops::Range<u64>, silence: std::ops::Range<u64>) {
+    fn feed_samples(canvas: &mut Canvas, samples: std::ops::Range<u64>, silence: std::ops::Range<u64>) {
         for sample in samples {
             let at_ms = (sample + 1) * 20;
             let answered = (1..=at_ms).filter(|at| !silence.contains(at)).count() as u64;
@@ -259,27 +259,27 @@ mod tests {
                 pings_answered: answered,
                 ..Report::default()
             };
-            canvas.sample(&report, &View::default());
+            canvas.sample(&report, &ClusterView::default());
         }
     }
 
     #[test]
-    fn the_oldest_bars_go_and_a_mark_stands_below_its_own() {
+    fn old_bars_scroll_out_and_markers_stay_aligned() {
         let mut canvas = canvas();
-        play(&mut canvas, 0..495, 0..0);
+        feed_samples(&mut canvas, 0..495, 0..0);
         canvas.event('K', "killed");
-        play(&mut canvas, 495..500, 0..0);
+        feed_samples(&mut canvas, 495..500, 0..0);
         let (bars, marks) = canvas.bars(WIDTH);
         assert_eq!(bars, "█".repeat(WIDTH));
         assert_eq!(marks.trim_start(), "K");
     }
 
     #[test]
-    fn slow_motion_shows_a_short_silence_and_what_was_before() {
+    fn slow_motion_shows_a_short_gap_and_the_preceding_samples() {
         let mut canvas = canvas();
-        play(&mut canvas, 0..10, 0..0);
+        feed_samples(&mut canvas, 0..10, 0..0);
         canvas.event('K', "killed");
-        play(&mut canvas, 10..15, 221..261);
+        feed_samples(&mut canvas, 10..15, 221..261);
         assert_eq!(canvas.slow_motion(), "██████..██");
     }
 }

@@ -9,10 +9,12 @@ use std::sync::Mutex;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use holdfast_lab::cluster::{self, ANYCAST, Bed, CORE, Error, Result, Spread, Stage, Verdict, View};
+use holdfast_lab::cluster::{
+    self, ANYCAST, CORE, ChaosFixture, ChaosLab, ClusterView, Error, Result, ScenarioResult, Spread,
+};
 use holdfast_lab::load_generator::{Command, Report, SinceMark};
 
-use super::Setting;
+use super::DemoParams;
 use super::canvas::Canvas;
 use super::screen::Screen;
 
@@ -26,20 +28,20 @@ const PING_INTERVAL_MS: u32 = 20;
 const MAX_PINGS_PER_MS: u32 = 10;
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(20);
 /// How often the cluster status is polled. Each poll starts a process.
-const VIEW_INTERVAL: Duration = Duration::from_millis(200);
+const STATUS_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Pause between a node's restart and its undrain.
-const REST: Duration = Duration::from_secs(1);
+const PAUSE_AFTER_RESTART: Duration = Duration::from_secs(1);
 /// A LAC gives up its tunnel after this time without a reply.
-const ANSWER_LIMIT: Duration = Duration::from_secs(31);
+const LAC_TIMEOUT: Duration = Duration::from_secs(31);
 /// How long the cluster may take to settle or to complete a command.
-const AGREE_LIMIT: Duration = Duration::from_secs(30);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs the demo. Returns whether the subscribers saw nothing worse than traffic gaps.
-pub fn play(setting: &Setting, program: &Path, screen: Screen) -> Result<bool> {
+pub fn run_demo(setting: &DemoParams, program: &Path, screen: Screen) -> Result<bool> {
     let sessions = setting.sessions.unwrap_or(SESSIONS);
-    let mut show = Show::open(sessions, program, screen)?;
+    let mut show = ClusterDemo::open(sessions, program, screen)?;
     let mut seen = Vec::new();
-    let outcome = show.perform(setting, &mut seen);
+    let outcome = show.run_steps(setting, &mut seen);
     let verdict = show.stage.finish("demo", outcome)?;
     let report = show.stage.simulator.report()?;
     summary(sessions, &report, &verdict, &seen);
@@ -47,16 +49,16 @@ pub fn play(setting: &Setting, program: &Path, screen: Screen) -> Result<bool> {
 }
 
 /// The lab and its chart.
-struct Show {
-    stage: Stage,
+struct ClusterDemo {
+    stage: ChaosFixture,
     canvas: Canvas,
     /// The most recent cluster status.
-    view: Mutex<View>,
+    view: Mutex<ClusterView>,
     ping_interval_ms: u32,
 }
 
 /// The gaps that one demo step caused.
-struct Seen {
+struct StepResult {
     what: &'static str,
     node: u8,
     since: SinceMark,
@@ -65,23 +67,23 @@ struct Seen {
     slow_motion: Option<String>,
 }
 
-impl Show {
+impl ClusterDemo {
     fn open(sessions: u32, program: &Path, screen: Screen) -> Result<Self> {
         let interval_ms = PING_INTERVAL_MS.max(sessions / MAX_PINGS_PER_MS);
         let full_rate = f64::from(sessions) * 1000.0 / f64::from(interval_ms);
         let mut canvas = Canvas::new(screen, full_rate);
-        canvas.say(&format!(
+        canvas.print_message(&format!(
             "building the lab: {NODES} nodes with anycast address {ANYCAST}, two BIRD routers, LACs and \
              a core host"
         ));
-        let setting = cluster::Setting {
+        let setting = cluster::ScenarioParams {
             sessions,
             tunnels: TUNNELS.min(sessions),
             seed: rand::random(),
             sabotage: false,
             sequencing: false,
         };
-        let bed = Bed::build(&cluster::Settings {
+        let bed = ChaosLab::build(&cluster::Settings {
             program: program.to_owned(),
             nodes: NODES,
             bfd_ms: BFD_MS,
@@ -89,12 +91,12 @@ impl Show {
             ..Default::default()
         })?;
         let tunnels = setting.tunnels;
-        canvas.say(&format!(
+        canvas.print_message(&format!(
             "connecting {sessions} subscribers over {tunnels} L2TP tunnels"
         ));
-        let mut stage = Stage::open(bed, setting, None)?;
+        let mut stage = ChaosFixture::open(bed, setting, None)?;
         stage.begin()?;
-        stage.simulator.ask(&Command::Ping {
+        stage.simulator.request(&Command::Ping {
             interval_ms: interval_ms.into(),
             host: Some(CORE),
             fast_sessions: 0,
@@ -102,14 +104,15 @@ impl Show {
         })?;
         let report = stage.simulator.report()?;
         canvas.begin(&report);
-        canvas.say(&format!(
+        canvas.print_message(&format!(
             "all subscribers are online (median setup time {:.0} ms); each pings {CORE} every \
              {interval_ms} ms",
             report.setup_p50_ms
         ));
-        canvas
-            .say("the bars show ping replies; tunnels are divided into groups, and one node owns each group");
-        let view = Mutex::new(stage.bed.view()?);
+        canvas.print_message(
+            "the bars show ping replies; tunnels are divided into groups, and one node owns each group",
+        );
+        let view = Mutex::new(stage.bed.cluster_view()?);
         Ok(Self {
             stage,
             canvas,
@@ -119,19 +122,19 @@ impl Show {
     }
 
     /// Runs all steps and appends their results to `seen`.
-    fn perform(&mut self, setting: &Setting, seen: &mut Vec<Seen>) -> Result<()> {
+    fn run_steps(&mut self, setting: &DemoParams, seen: &mut Vec<StepResult>) -> Result<()> {
         self.watch(setting.watched)?;
         let victim = self.stage.owner()?;
         seen.push(self.kill(victim, setting.dead)?);
         seen.push(self.start(victim)?);
-        seen.push(self.give_back(victim, setting.watched)?);
+        seen.push(self.undrain(victim, setting.watched)?);
         seen.push(self.kill(victim, setting.dead)?);
         seen.push(self.kill_second(victim, setting.outage)?);
         Ok(())
     }
 
     /// Leaves one node without a quorum.
-    fn kill_second(&mut self, first: u8, outage: Duration) -> Result<Seen> {
+    fn kill_second(&mut self, first: u8, outage: Duration) -> Result<StepResult> {
         let (second, last) = (first % NODES + 1, (first + 1) % NODES + 1);
         let pid = self.stage.bed.node(second)?.pid().unwrap_or_default();
         let news = format!(
@@ -140,60 +143,60 @@ impl Show {
         );
         self.event('K', &news, |bed, view| {
             bed.node(second)?.kill()?;
-            look(bed, view, outage)
+            poll_status(bed, view, outage)
         })?;
-        let remaining = &self.stage.bed.node(last)?.ask(&["status"])?["ride_through_remaining_seconds"];
+        let remaining = &self.stage.bed.node(last)?.run_cli(&["status"])?["ride_through_remaining_seconds"];
         let remaining = remaining
             .as_u64()
             .ok_or_else(|| Error::Unmet(format!("node {last} does not ride through")))?;
-        self.canvas.say(&format!(
+        self.canvas.print_message(&format!(
             "node {last} has no quorum: it takes no new calls, but keeps its subscribers online for another {remaining} s"
         ));
-        self.seen("quorum lost by the kill", second)
+        self.report_gaps("quorum lost by the kill", second)
     }
 
     /// Draws the chart for `time` without injecting a fault.
     fn watch(&mut self, time: Duration) -> Result<()> {
-        self.draw_while(|bed, view| look(bed, view, time))
+        self.draw_while(|bed, view| poll_status(bed, view, time))
     }
 
     /// Kills the owner of most groups.
-    fn kill(&mut self, node: u8, dead: Duration) -> Result<Seen> {
-        let groups = groups(&self.stage.bed.view()?, node);
+    fn kill(&mut self, node: u8, dead: Duration) -> Result<StepResult> {
+        let groups = groups(&self.stage.bed.cluster_view()?, node);
         let pid = self.stage.bed.node(node)?.pid().unwrap_or_default();
         let news = format!("kill -9 {pid}: node {node}, which owns {groups} tunnel groups, is down");
         self.event('K', &news, |bed, view| {
             bed.node(node)?.kill()?;
-            look(bed, view, dead)
+            poll_status(bed, view, dead)
         })?;
         let left: Vec<_> = self.view().nodes.iter().map(owned).collect();
         self.canvas
-            .say(&format!("tunnel groups after the failover: {}", left.join(", ")));
-        self.seen("kill", node)
+            .print_message(&format!("tunnel groups after the failover: {}", left.join(", ")));
+        self.report_gaps("kill", node)
     }
 
     /// Starts the node again and waits until it has caught up.
-    fn start(&mut self, node: u8) -> Result<Seen> {
+    fn start(&mut self, node: u8) -> Result<StepResult> {
         let news = format!("restarting node {node}");
         self.event('S', &news, |bed, view| {
             bed.node(node)?.start()?;
             bed.wait_routes()?;
-            agree(bed, view, |_| true)?;
-            look(bed, view, REST)
+            wait_settled(bed, view, |_| true)?;
+            poll_status(bed, view, PAUSE_AFTER_RESTART)
         })?;
-        self.seen("start", node)
+        self.report_gaps("start", node)
     }
 
     /// Undrains the node, so that it gets its groups back.
-    fn give_back(&mut self, node: u8, watched: Duration) -> Result<Seen> {
+    fn undrain(&mut self, node: u8, watched: Duration) -> Result<StepResult> {
         let id = node.to_string();
         let news = format!("holdfast cluster undrain {id}: node {id} gets its share of the groups back");
         self.event('U', &news, |bed, view| {
-            bed.node(node)?.ask(&["cluster", "undrain", &id])?;
-            agree(bed, view, |view| groups(view, node) > 0)?;
-            look(bed, view, watched)
+            bed.node(node)?.run_cli(&["cluster", "undrain", &id])?;
+            wait_settled(bed, view, |view| groups(view, node) > 0)?;
+            poll_status(bed, view, watched)
         })?;
-        self.seen("undrain", node)
+        self.report_gaps("undrain", node)
     }
 
     /// Runs `work`, then waits until every tunnel has had a HELLO answered.
@@ -201,41 +204,44 @@ impl Show {
         &mut self,
         mark: char,
         news: &str,
-        work: impl FnOnce(&mut Bed, &Mutex<View>) -> Result<()> + Send,
+        work: impl FnOnce(&mut ChaosLab, &Mutex<ClusterView>) -> Result<()> + Send,
     ) -> Result<()> {
         self.canvas.event(mark, news);
-        self.stage.simulator.ask(&Command::Mark)?;
+        self.stage.simulator.request(&Command::Mark)?;
         self.draw_while(work)?;
-        let deadline = Instant::now() + ANSWER_LIMIT;
+        let deadline = Instant::now() + LAC_TIMEOUT;
         loop {
             let since = since_mark(&self.stage.simulator.report()?)?;
             // Tunnels without a reply by the deadline are reported.
             if since.control_gaps_ms.iter().all(Option::is_some) || Instant::now() > deadline {
                 return Ok(());
             }
-            self.watch(VIEW_INTERVAL)?;
+            self.watch(STATUS_POLL_INTERVAL)?;
         }
     }
 
     /// Prints and returns the gaps since the last mark.
-    fn seen(&mut self, what: &'static str, node: u8) -> Result<Seen> {
+    fn report_gaps(&mut self, what: &'static str, node: u8) -> Result<StepResult> {
         let report = self.stage.simulator.report()?;
-        let seen = Seen {
+        let seen = StepResult {
             what,
             node,
             since: since_mark(&report)?,
             slow_motion: (self.ping_interval_ms == PING_INTERVAL_MS).then(|| self.canvas.slow_motion()),
         };
-        self.canvas.say(&seen.gaps());
+        self.canvas.print_message(&seen.gaps());
         Ok(seen)
     }
 
     /// Updates the chart while `work` runs on another thread.
-    fn draw_while(&mut self, work: impl FnOnce(&mut Bed, &Mutex<View>) -> Result<()> + Send) -> Result<()> {
+    fn draw_while(
+        &mut self,
+        work: impl FnOnce(&mut ChaosLab, &Mutex<ClusterView>) -> Result<()> + Send,
+    ) -> Result<()> {
         let Self {
             stage, canvas, view, ..
         } = self;
-        let Stage { simulator, bed, .. } = stage;
+        let ChaosFixture { simulator, bed, .. } = stage;
         let view = &*view;
         std::thread::scope(|scope| {
             let work = scope.spawn(move || work(bed, view));
@@ -251,12 +257,12 @@ impl Show {
         })
     }
 
-    fn view(&self) -> View {
+    fn view(&self) -> ClusterView {
         lock(&self.view).clone()
     }
 }
 
-impl Seen {
+impl StepResult {
     fn gaps(&self) -> String {
         let data = Spread::of(&self.since.slow_gaps_ms);
         let answered: Vec<f64> = self.since.control_gaps_ms.iter().flatten().copied().collect();
@@ -274,41 +280,45 @@ impl Seen {
 }
 
 /// Polls the cluster status for `time`.
-fn look(bed: &Bed, view: &Mutex<View>, time: Duration) -> Result<()> {
+fn poll_status(bed: &ChaosLab, view: &Mutex<ClusterView>, time: Duration) -> Result<()> {
     let end = Instant::now() + time;
     while Instant::now() < end {
         refresh(bed, view);
-        sleep(VIEW_INTERVAL.min(end.saturating_duration_since(Instant::now())));
+        sleep(STATUS_POLL_INTERVAL.min(end.saturating_duration_since(Instant::now())));
     }
     Ok(())
 }
 
 /// Waits until the cluster has settled and its status satisfies `wanted`.
-fn agree(bed: &Bed, view: &Mutex<View>, wanted: impl Fn(&View) -> bool) -> Result<()> {
-    let deadline = Instant::now() + AGREE_LIMIT;
+fn wait_settled(
+    bed: &ChaosLab,
+    view: &Mutex<ClusterView>,
+    wanted: impl Fn(&ClusterView) -> bool,
+) -> Result<()> {
+    let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
     while !(refresh(bed, view) && wanted(&lock(view))) {
         if Instant::now() > deadline {
             let last = lock(view).clone();
             return Err(Error::Unmet(format!(
                 "the cluster did not converge within {} s: {last:?}",
-                AGREE_LIMIT.as_secs()
+                CONVERGENCE_TIMEOUT.as_secs()
             )));
         }
-        sleep(VIEW_INTERVAL);
+        sleep(STATUS_POLL_INTERVAL);
     }
     Ok(())
 }
 
 /// Updates the cluster status and returns whether the cluster has settled. Without a quorum, the old status
 /// is kept.
-fn refresh(bed: &Bed, view: &Mutex<View>) -> bool {
-    let Ok(new) = bed.view() else { return false };
+fn refresh(bed: &ChaosLab, view: &Mutex<ClusterView>) -> bool {
+    let Ok(new) = bed.cluster_view() else { return false };
     let settled = new.is_settled();
     *lock(view) = new;
     settled
 }
 
-fn lock(view: &Mutex<View>) -> std::sync::MutexGuard<'_, View> {
+fn lock(view: &Mutex<ClusterView>) -> std::sync::MutexGuard<'_, ClusterView> {
     view.lock().expect("nobody panics with it")
 }
 
@@ -317,7 +327,7 @@ fn since_mark(report: &Report) -> Result<SinceMark> {
     since.ok_or_else(|| Error::Unmet("the simulator has no mark".into()))
 }
 
-fn groups(view: &View, node: u8) -> u32 {
+fn groups(view: &ClusterView, node: u8) -> u32 {
     let members = view.nodes.iter();
     members
         .filter(|member| member.id == node)
@@ -330,7 +340,7 @@ fn owned(member: &cluster::Member) -> String {
 }
 
 /// Prints the final results.
-fn summary(sessions: u32, report: &Report, verdict: &Verdict, seen: &[Seen]) {
+fn summary(sessions: u32, report: &Report, verdict: &ScenarioResult, seen: &[StepResult]) {
     println!();
     println!("Results for {sessions} subscribers");
     println!("  data gap: longest time without a ping reply, per session");

@@ -35,8 +35,8 @@ struct Ports {
 
 /// Runs for `time`, or until interrupted. Returns whether the API then lists all subscribers that should be
 /// online.
-pub fn play(program: &Path, time: Option<Duration>, screen: &Screen) -> Result<bool> {
-    let folder = cleanup::temporary_folder("holdfast-demo-")?;
+pub fn run_demo(program: &Path, time: Option<Duration>, screen: &Screen) -> Result<bool> {
+    let folder = cleanup::temporary_dir("holdfast-demo-")?;
     let ports: Vec<Ports> = NODES.into_iter().map(Ports::of).collect::<io::Result<_>>()?;
     let (password, token) = (
         Alphanumeric.sample_string(&mut rand::rng(), 12),
@@ -62,12 +62,12 @@ pub fn play(program: &Path, time: Option<Duration>, screen: &Screen) -> Result<b
     if !are_online() {
         return Err(format!("the subscribers did not come online:\n{}", nodes[0].tail()).into());
     }
-    screen.say(&format!(
+    screen.print_message(&format!(
         "{} nodes and {} LACs are running, and {expected} subscribers are online",
         NODES.len(),
         LACS.len()
     ));
-    introduce(&ports, &nodes, &password, &token);
+    print_instructions(&ports, &nodes, &password, &token);
     let begun = Instant::now();
     while time.is_none_or(|time| begun.elapsed() < time) {
         thread::sleep(Duration::from_millis(200));
@@ -164,7 +164,7 @@ fn online(url: &str, token: &str) -> Option<usize> {
     )
 }
 
-fn introduce(ports: &[Ports], nodes: &[Daemon], password: &str, token: &str) {
+fn print_instructions(ports: &[Ports], nodes: &[Daemon], password: &str, token: &str) {
     let urls: Vec<String> = ports
         .iter()
         .map(|ports| format!("http://127.0.0.1:{}/", ports.web))

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use holdfast_host::apt::install_missing;
 use holdfast_host::daemon::{build, build_command};
-use holdfast_host::toolchain::own_profile;
+use holdfast_host::toolchain::current_profile;
 use holdfast_lab::cleanup;
 
 use screen::Screen;
@@ -57,7 +57,7 @@ pub struct Options {
 
 /// Parameters of the standalone and cluster demos.
 #[derive(Clone, Copy, Debug)]
-struct Setting {
+struct DemoParams {
     sessions: Option<u32>,
     /// How long traffic is shown before the kill, and again after the restart.
     watched: Duration,
@@ -69,11 +69,11 @@ struct Setting {
 impl Options {
     /// Plays the demonstration. Exit code 1 if a subscriber noticed more than silence.
     ///
-    /// `packages` selects the packages for the build of the daemon. It must give the features that the calling program was
-    /// built with, or cargo compiles the dependencies again.
+    /// `packages` selects the packages for the build of the daemon. It must give the features that the
+    /// calling program was built with, or cargo compiles the dependencies again.
     pub fn run(self, packages: &[&str]) -> Result<ExitCode, Box<dyn std::error::Error>> {
         let screen = Screen::new();
-        let setting = Setting {
+        let setting = DemoParams {
             sessions: self.sessions,
             watched: Duration::from_secs(self.seconds),
             outage: Duration::from_secs(self.outage),
@@ -85,24 +85,26 @@ impl Options {
             cleanup::install()?;
         } else {
             cleanup::install_for_namespaces()?;
-            install_missing(holdfast_lab::cluster::NEEDED)?;
+            install_missing(holdfast_lab::cluster::CHAOS_PROGRAMS)?;
         }
         if !privileged && !self.console {
-            screen.say("using a standalone node; run as root to see a failover in a three-node cluster");
+            screen.print_message(
+                "using a standalone node; run as root to see a failover in a three-node cluster",
+            );
         }
         let program = match &self.program {
             Some(program) => program.canonicalize()?,
             None => {
-                screen.say("building holdfast");
-                build(&mut build_command(&own_profile(), packages))?
+                screen.print_message("building holdfast");
+                build(&mut build_command(&current_profile(), packages))?
             }
         };
         let unnoticed = if self.console {
-            console::play(&program, self.stop_after.map(Duration::from_secs), &screen)?
+            console::run_demo(&program, self.stop_after.map(Duration::from_secs), &screen)?
         } else if alone {
-            standalone::play(&setting, &program, self.keep, screen)?
+            standalone::run_demo(&setting, &program, self.keep, screen)?
         } else {
-            cluster::play(&setting, &program, screen).map_err(|error| {
+            cluster::run_demo(&setting, &program, screen).map_err(|error| {
                 format!("{error}\n(`demo --one` uses a standalone node and needs no network namespaces)")
             })?
         };

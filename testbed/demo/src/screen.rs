@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use holdfast_lab::load_generator::{Checked, Report};
+use holdfast_lab::load_generator::{LivenessResult, Report};
 
 /// Prints timestamped lines.
 #[derive(Debug)]
@@ -17,14 +17,14 @@ impl Screen {
         }
     }
 
-    pub fn say(&self, text: &str) {
+    pub fn print_message(&self, text: &str) {
         println!("{:6.1} s  {text}", self.start.elapsed().as_secs_f64());
     }
 
     /// Prints one line with the session and ping counts.
-    pub fn line(&self, report: &Report) {
+    pub fn print_status(&self, report: &Report) {
         let missing = report.pings_sent - report.pings_answered;
-        self.say(&format!(
+        self.print_message(&format!(
             "{:>4} sessions up, {} lost, {} renegotiated; {:>6} pings answered, {missing:>4} unanswered, \
              longest gap {:>5} ms",
             report.sessions_open,
@@ -36,7 +36,7 @@ impl Screen {
     }
 
     /// Prints the final results.
-    pub fn summary(&self, sessions: u32, report: &Report, checked: &Checked) {
+    pub fn summary(&self, sessions: u32, report: &Report, checked: &LivenessResult) {
         println!();
         println!("Results for {sessions} subscribers");
         println!("  sessions up            {}", report.sessions_open);

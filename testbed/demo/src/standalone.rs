@@ -8,9 +8,9 @@ use holdfast_host::port::unused_port;
 use holdfast_lab::cleanup;
 use holdfast_lab::cluster::Error;
 use holdfast_lab::daemon::Daemon;
-use holdfast_lab::load_generator::{Checked, Plan, Report, Simulator};
+use holdfast_lab::load_generator::{LivenessResult, Plan, Report, Simulator};
 
-use super::Setting;
+use super::DemoParams;
 use super::screen::Screen;
 
 const PING_INTERVAL: Duration = Duration::from_millis(100);
@@ -32,7 +32,7 @@ struct Demo {
 }
 
 /// Runs the demo. Returns whether the subscribers saw nothing worse than a traffic gap.
-pub fn play(setting: &Setting, program: &Path, keep: bool, screen: Screen) -> Result<bool, Error> {
+pub fn run_demo(setting: &DemoParams, program: &Path, keep: bool, screen: Screen) -> Result<bool, Error> {
     let sessions = setting.sessions.unwrap_or(SESSIONS);
     let mut demo = Demo::start(sessions, program, screen)?;
     demo.dial(sessions)?;
@@ -43,14 +43,14 @@ pub fn play(setting: &Setting, program: &Path, keep: bool, screen: Screen) -> Re
     let report = demo.simulator.report()?;
     let unnoticed = demo.conclude(sessions, &report, &checked);
     if keep {
-        demo.leave()?;
+        demo.leave_running()?;
     }
     Ok(unnoticed)
 }
 
 impl Demo {
     fn start(sessions: u32, program: &Path, screen: Screen) -> Result<Self, Error> {
-        let folder = cleanup::temporary_folder("holdfast-demo-")?;
+        let folder = cleanup::temporary_dir("holdfast-demo-")?;
         let port = unused_port()?;
         let address = std::net::SocketAddr::from(([127, 0, 0, 1], port));
         let data = folder.path().join("data");
@@ -65,7 +65,7 @@ impl Demo {
         let arguments = arguments.map(str::to_owned).to_vec();
         let mut node = Daemon::new(program, arguments, address, folder.path().join("log"));
         node.start()?;
-        screen.say(&format!(
+        screen.print_message(&format!(
             "node started: PID {}, listening on UDP {address}, data directory {}",
             node.pid().unwrap_or_default(),
             data.display()
@@ -95,22 +95,24 @@ impl Demo {
             .wait_until("all sessions up", DIAL_TIMEOUT, |report| {
                 report.sessions_open + report.sessions_failed == all
             })?;
-        self.screen.say(&format!(
+        self.screen.print_message(&format!(
             "{} of {sessions} subscribers are online over {} tunnels; median setup time {:.0} ms",
             report.sessions_open, report.tunnels_open, report.setup_p50_ms
         ));
         for (reason, count) in &report.failures {
-            self.screen.say(&format!("  {count} calls failed: {reason}"));
+            self.screen
+                .print_message(&format!("  {count} calls failed: {reason}"));
         }
         let interval_ms = u64::try_from(PING_INTERVAL.as_millis()).expect("short");
-        self.simulator.ask(&holdfast_lab::load_generator::Command::Ping {
-            interval_ms,
-            host: None,
-            fast_sessions: 0,
-            fast_interval_us: 0,
-        })?;
+        self.simulator
+            .request(&holdfast_lab::load_generator::Command::Ping {
+                interval_ms,
+                host: None,
+                fast_sessions: 0,
+                fast_interval_us: 0,
+            })?;
         self.screen
-            .say("each subscriber pings the node through its PPP session 10 times per second");
+            .print_message("each subscriber pings the node through its PPP session 10 times per second");
         Ok(())
     }
 
@@ -122,7 +124,7 @@ impl Demo {
             std::thread::sleep(next.min(end).saturating_duration_since(Instant::now()));
             next += LINE_INTERVAL;
             let report = self.simulator.report()?;
-            self.screen.line(&report);
+            self.screen.print_status(&report);
         }
         Ok(())
     }
@@ -130,11 +132,12 @@ impl Demo {
     fn restart(&mut self, dead: Duration) -> Result<(), Error> {
         let pid = self.node.pid().unwrap_or_default();
         self.node.kill()?;
-        self.screen.say(&format!("kill -9 {pid}: the node is down"));
+        self.screen
+            .print_message(&format!("kill -9 {pid}: the node is down"));
         self.watch(dead)?;
         let begun = Instant::now();
         self.node.start()?;
-        self.screen.say(&format!(
+        self.screen.print_message(&format!(
             "node restarted with the same data directory: PID {}, listening after {} ms",
             self.node.pid().unwrap_or_default(),
             begun.elapsed().as_millis()
@@ -143,7 +146,7 @@ impl Demo {
     }
 
     /// Prints the results. Returns whether all sessions survived undisturbed.
-    fn conclude(&self, sessions: u32, report: &Report, checked: &Checked) -> bool {
+    fn conclude(&self, sessions: u32, report: &Report, checked: &LivenessResult) -> bool {
         self.screen.summary(sessions, report, checked);
         let up = report.sessions_open == u64::from(sessions);
         let lost = report.sessions_lost + checked.sessions_silent();
@@ -151,28 +154,28 @@ impl Demo {
         up && lost + stuck + report.sessions_renegotiated + report.addresses_duplicated == 0
     }
 
-    fn leave(self) -> Result<(), Error> {
+    fn leave_running(self) -> Result<(), Error> {
         let printed = self.node.printed()?;
         drop(self.simulator);
-        let folder = cleanup::keep_folder(self.folder);
+        let folder = cleanup::persist_dir(self.folder);
         let pid = self.node.leave_running().unwrap_or_default();
-        self.screen.say(&format!(
+        self.screen.print_message(&format!(
             "the node keeps running: PID {pid}, log file {}",
             folder.join("log").display()
         ));
-        self.screen.say(&format!(
+        self.screen.print_message(&format!(
             "to stop the node, run \"kill {pid}\"; then remove {}",
             folder.display()
         ));
-        for line in dial_in(&printed) {
-            self.screen.say(line);
+        for line in dial_in_instructions(&printed) {
+            self.screen.print_message(line);
         }
         Ok(())
     }
 }
 
 /// Returns the dial-in instructions that the node printed at its last start.
-fn dial_in(printed: &str) -> impl Iterator<Item = &str> {
+fn dial_in_instructions(printed: &str) -> impl Iterator<Item = &str> {
     let start = printed.rfind("Development mode").unwrap_or(printed.len());
     printed[start..]
         .lines()
@@ -188,7 +191,7 @@ mod tests {
         2026-01-01 INFO holdfast: listening\n";
 
     #[test]
-    fn the_last_start_counts() {
-        assert_eq!(dial_in(PRINTED).count(), 2);
+    fn instructions_come_from_the_last_start() {
+        assert_eq!(dial_in_instructions(PRINTED).count(), 2);
     }
 }

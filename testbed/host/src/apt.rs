@@ -30,7 +30,7 @@ pub fn install_missing(wanted: &[(&str, &str)]) -> Result<()> {
     if missing.is_empty() {
         return Ok(());
     }
-    let _turn = take_turn()?;
+    let _turn = lock_apt()?;
     update();
     println!("apt-get install {}", missing.join(" "));
     run(apt_get()
@@ -41,9 +41,9 @@ pub fn install_missing(wanted: &[(&str, &str)]) -> Result<()> {
 
 /// Takes a file lock that serializes the use of apt. Suites run in parallel, and apt fails if another
 /// instance holds its locks.
-pub fn take_turn() -> Result<File> {
-    let path = cache_folder().join("apt-lock");
-    let file = fs::create_dir_all(cache_folder()).and_then(|()| File::create(&path));
+pub fn lock_apt() -> Result<File> {
+    let path = cache_dir().join("apt-lock");
+    let file = fs::create_dir_all(cache_dir()).and_then(|()| File::create(&path));
     let locked = file.and_then(|file| file.lock().map(|()| file));
     locked.map_err(|source| Error::io(&path, source))
 }
@@ -56,7 +56,7 @@ pub fn apt_get() -> Command {
 }
 
 /// Returns `HOLDFAST_LAB_CACHE`, or else `holdfast-lab` in the user's cache directory.
-pub fn cache_folder() -> PathBuf {
+pub fn cache_dir() -> PathBuf {
     let variable = |name| {
         std::env::var_os(name)
             .filter(|value| !value.is_empty())

@@ -44,7 +44,7 @@ pub fn on_path(program: &str) -> bool {
 
 /// Returns the path of the running executable, without the " (deleted)" that the kernel appends after a build
 /// has replaced the file.
-pub fn own_program() -> PathBuf {
+pub fn current_executable() -> PathBuf {
     let own = std::env::current_exe().unwrap_or_default();
     let text = own.to_string_lossy();
     text.strip_suffix(" (deleted)").map_or(own.clone(), PathBuf::from)

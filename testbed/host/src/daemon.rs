@@ -6,7 +6,8 @@ use std::process::{Command, Stdio};
 
 use crate::toolchain::{cargo, workspace};
 
-/// The command for [`build`]. `packages` are cargo's options that select packages, and so decide the features of dependencies.
+/// The command for [`build`]. `packages` are cargo's options that select packages, and so decide the features
+/// of dependencies.
 pub fn build_command(profile: &str, packages: &[&str]) -> Command {
     let mut command = cargo();
     command
@@ -41,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_executable_counts() {
+    fn last_executable_in_cargo_output_is_used() {
         let messages = r#"{"reason":"compiler-artifact","executable":null}
 {"reason":"compiler-artifact","executable":"/x/release/holdfast"}
 {"reason":"build-finished","success":true}"#;

@@ -1,5 +1,5 @@
-//! Runs programs on the build host: commands, child processes, apt and cargo. The testbed, the daemon's integration tests
-//! and the packaging tool share this crate.
+//! Runs programs on the build host: commands, child processes, apt and cargo. The testbed, the daemon's
+//! integration tests and the packaging tool share this crate.
 //!
 //! This crate is internal to Holdfast. It is not a library, and its API may change in any release.
 

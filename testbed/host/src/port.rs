@@ -11,7 +11,8 @@ use std::sync::Mutex;
 const PORTS: Range<u16> = 12_000..32_768;
 const PORT_ATTEMPTS: u32 = 100;
 
-/// A loopback port that is free for UDP and TCP, and that no other test takes while this process runs, even while its node is down.
+/// A loopback port that is free for UDP and TCP, and that no other test takes while this process runs, even
+/// while its node is down.
 pub fn unused_port() -> io::Result<u16> {
     static CLAIMS: Mutex<Vec<UnixDatagram>> = Mutex::new(Vec::new());
     let claim = |port: u16| {

@@ -11,7 +11,7 @@ use crate::command::describe;
 use crate::{Error, Result};
 
 /// The timeout of every wait, long enough for a slow machine under load.
-pub const PATIENCE: Duration = Duration::from_secs(120);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A child process. Dropping it kills the process.
 #[derive(Debug)]
@@ -77,7 +77,7 @@ impl Process {
 
     /// Waits for the process to exit, and returns its exit code.
     pub fn end(mut self) -> Option<i32> {
-        self.wait(PATIENCE).expect("it ends").code()
+        self.wait(WAIT_TIMEOUT).expect("it ends").code()
     }
 }
 
@@ -87,7 +87,8 @@ impl Drop for Process {
     }
 }
 
-/// Calls `check` until it returns a value or the time is over. Short waits are precise, and long waits use little CPU time.
+/// Calls `check` until it returns a value or the time is over. Short waits are precise, and long waits use
+/// little CPU time.
 pub fn poll<T>(limit: Duration, mut check: impl FnMut() -> Option<T>) -> Option<T> {
     let start = Instant::now();
     loop {

@@ -6,18 +6,18 @@ use std::process::Command;
 
 use serde::de::DeserializeOwned;
 
-use crate::command::own_program;
+use crate::command::current_executable;
 
 /// Prefixes of the package variables that `cargo run` sets. The build scripts of some crates (`ring`) rerun
 /// when these variables change, which rebuilds every dependent crate.
-const OF_THE_CALLER: [&str; 3] = ["CARGO_PKG_", "CARGO_MANIFEST_", "CARGO_BIN_"];
+const PACKAGE_ENV_PREFIXES: [&str; 3] = ["CARGO_PKG_", "CARGO_MANIFEST_", "CARGO_BIN_"];
 
 /// Returns a command for the cargo that started this process, or else the cargo on the path. Removes the
 /// package variables, so that the environment matches a call from the shell.
 pub fn cargo() -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     std::env::vars_os()
-        .filter(|(name, _)| is_of_the_caller(name))
+        .filter(|(name, _)| is_package_variable(name))
         .for_each(|(name, _)| {
             command.env_remove(name);
         });
@@ -38,9 +38,9 @@ pub fn metadata<T: DeserializeOwned>(workspace: &Path) -> Result<T, String> {
     serde_json::from_slice(&said.stdout).map_err(|error| error.to_string())
 }
 
-fn is_of_the_caller(name: &OsStr) -> bool {
+fn is_package_variable(name: &OsStr) -> bool {
     let name = name.to_string_lossy();
-    OF_THE_CALLER.iter().any(|start| name.starts_with(start))
+    PACKAGE_ENV_PREFIXES.iter().any(|start| name.starts_with(start))
 }
 
 /// Returns the root directory of the workspace from which this executable was built.
@@ -52,14 +52,14 @@ pub fn workspace() -> &'static Path {
 }
 
 /// Returns cargo's target directory, the parent of the profile directories.
-pub fn target_folder() -> PathBuf {
-    let folder = own_program().ancestors().nth(2).map(Path::to_path_buf);
+pub fn target_dir() -> PathBuf {
+    let folder = current_executable().ancestors().nth(2).map(Path::to_path_buf);
     folder.unwrap_or_else(|| workspace().join("target"))
 }
 
 /// Returns the cargo profile of the running executable, so that further builds can use the same profile.
-pub fn own_profile() -> String {
-    profile_of(&own_program()).to_owned()
+pub fn current_profile() -> String {
+    profile_of(&current_executable()).to_owned()
 }
 
 /// Derives the profile from an executable's path: `target/quick/PROGRAM`, or `target/quick/deps/PROGRAM` for
@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_profile_is_the_folder() {
+    fn profile_is_derived_from_the_directory_name() {
         let profile = |path: &str| profile_of(Path::new(path)).to_owned();
         assert_eq!(profile("/x/target/quick/holdfast-testbed"), "quick");
         assert_eq!(profile("/x/target/release/deps/holdfast_testbed-0a1b"), "release");
@@ -86,10 +86,10 @@ mod tests {
     }
 
     #[test]
-    fn a_call_has_no_package_of_the_callers() {
-        assert!(is_of_the_caller(OsStr::new("CARGO_PKG_NAME")));
-        assert!(is_of_the_caller(OsStr::new("CARGO_MANIFEST_DIR")));
-        assert!(!is_of_the_caller(OsStr::new("CARGO_TARGET_DIR")));
-        assert!(!is_of_the_caller(OsStr::new("CARGO_HOME")));
+    fn only_package_variables_are_removed_from_the_environment() {
+        assert!(is_package_variable(OsStr::new("CARGO_PKG_NAME")));
+        assert!(is_package_variable(OsStr::new("CARGO_MANIFEST_DIR")));
+        assert!(!is_package_variable(OsStr::new("CARGO_TARGET_DIR")));
+        assert!(!is_package_variable(OsStr::new("CARGO_HOME")));
     }
 }

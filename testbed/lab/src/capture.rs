@@ -13,7 +13,7 @@ use super::error::expect_that;
 use super::namespace::Namespace;
 use super::process::ProcessGroup;
 
-const LIMIT: Duration = Duration::from_secs(40);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// A running capture.
 #[derive(Debug)]
@@ -62,7 +62,7 @@ impl Capture {
 
 /// Repeats a check until it succeeds, and returns its last error if it never does.
 pub fn retry<T>(mut check: impl FnMut() -> Result<T>) -> Result<T> {
-    let deadline = Instant::now() + LIMIT;
+    let deadline = Instant::now() + RETRY_TIMEOUT;
     loop {
         match check() {
             Err(_) if Instant::now() < deadline => std::thread::sleep(Duration::from_millis(200)),

@@ -17,15 +17,15 @@ const INTERRUPTED: i32 = 130;
 
 static PROCESSES: Mutex<Vec<u32>> = Mutex::new(Vec::new());
 
-static FOLDERS: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
+static DIRECTORIES: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
 
 static SETTINGS: Mutex<Vec<(PathBuf, String)>> = Mutex::new(Vec::new());
 
 /// A changed file under /proc/sys. The old value is restored on drop or on an interrupt.
 #[derive(Debug)]
-pub struct ChangedSetting(PathBuf);
+pub struct SysctlGuard(PathBuf);
 
-impl ChangedSetting {
+impl SysctlGuard {
     /// Writes the new value.
     pub fn new(path: PathBuf, value: &str) -> io::Result<Self> {
         let before = std::fs::read_to_string(&path)?;
@@ -39,7 +39,7 @@ impl ChangedSetting {
     }
 }
 
-impl Drop for ChangedSetting {
+impl Drop for SysctlGuard {
     fn drop(&mut self) {
         let mut settings = SETTINGS.lock().expect("nobody panics with it");
         for (path, before) in settings.extract_if(.., |(path, _)| *path == self.0) {
@@ -50,9 +50,9 @@ impl Drop for ChangedSetting {
 }
 
 /// Creates a temporary directory that is also removed on an interrupt.
-pub fn temporary_folder(prefix: &str) -> io::Result<TempDir> {
+pub fn temporary_dir(prefix: &str) -> io::Result<TempDir> {
     let folder = tempfile::Builder::new().prefix(prefix).tempdir()?;
-    FOLDERS
+    DIRECTORIES
         .lock()
         .expect("nobody panics with it")
         .push(folder.path().to_owned());
@@ -60,9 +60,9 @@ pub fn temporary_folder(prefix: &str) -> io::Result<TempDir> {
 }
 
 /// Keeps a temporary directory after the testbed exits, and returns its path.
-pub fn keep_folder(folder: TempDir) -> PathBuf {
+pub fn persist_dir(folder: TempDir) -> PathBuf {
     let path = folder.keep();
-    FOLDERS
+    DIRECTORIES
         .lock()
         .expect("nobody panics with it")
         .retain(|known| *known != path);
@@ -91,7 +91,7 @@ fn clean_up() {
     for pid in PROCESSES.lock().expect("nobody panics with it").drain(..) {
         let _ = kill(Pid::from_raw(pid.cast_signed()), Signal::SIGKILL);
     }
-    for folder in FOLDERS.lock().expect("nobody panics with it").drain(..) {
+    for folder in DIRECTORIES.lock().expect("nobody panics with it").drain(..) {
         // The directories of finished scenarios no longer exist.
         let _ = std::fs::remove_dir_all(folder);
     }
@@ -141,10 +141,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_changed_setting_is_put_back() {
+    fn changed_sysctl_is_restored_on_drop() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), "before").unwrap();
-        let changed = ChangedSetting::new(file.path().into(), "while it lasts").unwrap();
+        let changed = SysctlGuard::new(file.path().into(), "while it lasts").unwrap();
         assert_eq!(std::fs::read_to_string(file.path()).unwrap(), "while it lasts");
         drop(changed);
         assert_eq!(std::fs::read_to_string(file.path()).unwrap(), "before");

@@ -1,5 +1,5 @@
-//! A cluster in network namespaces, with BGP routers and simulated LACs. The chaos scenarios, the cluster benchmarks and
-//! the demo run on it.
+//! A cluster in network namespaces, with BGP routers and simulated LACs. The chaos scenarios, the cluster
+//! benchmarks and the demo run on it.
 
 pub mod bgp_speaker;
 pub mod disks;
@@ -22,14 +22,14 @@ pub mod standing_checks;
 pub mod topology;
 
 pub use error::{Error, Result};
-pub use fixture::{Setting, Stage};
-pub use node::{Member, Node, View};
-pub use router::{Program, Routers};
-pub use scenario_result::{Spread, Summary, Verdict};
-pub use topology::{ANYCAST, Bed, CORE, Settings};
+pub use fixture::{ChaosFixture, ScenarioParams};
+pub use node::{ClusterView, Member, Node};
+pub use router::{RouterSetup, RoutingDaemon};
+pub use scenario_result::{ScenarioResult, Spread, Summary};
+pub use topology::{ANYCAST, CORE, ChaosLab, Settings};
 
 /// Required programs and their Debian packages.
-pub const NEEDED: &[(&str, &str)] = &[
+pub const CHAOS_PROGRAMS: &[(&str, &str)] = &[
     ("ip", "iproute2"),
     ("bird", "bird2"),
     ("cc", "gcc"),

@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_local_port_counts() {
+    fn only_the_local_port_is_matched() {
         let sockets = "  sl  local_address rem_address   st\n\
             \x20 12: 0100007F:06A5 0100007F:9999 07 00000000:00000000\n";
         assert!(lists_port(sockets, 1701));
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_that_ends_at_once_is_reported_with_its_words() {
+    fn early_exit_is_reported_with_log_and_status() {
         let folder = tempfile::tempdir().unwrap();
         let arguments = vec!["-c".into(), "echo no such pool >&2; exit 3".into()];
         let address = SocketAddr::from(([127, 0, 0, 1], unused_port().unwrap()));

@@ -10,14 +10,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use holdfast_host::apt::{cache_folder, install_missing};
+use holdfast_host::apt::{cache_dir, install_missing};
 use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
 
-use super::image::{Image, SERVE, System, hash_of};
+use super::image::{BootSettings, COMMAND_SERVER_SCRIPT, Image, hash_of};
 
 /// Timeout for apt and systemd. A guest is ten times slower on a busy machine than on an idle one.
-pub const PATIENCE: Duration = Duration::from_secs(300);
+pub const GUEST_COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Packages in addition to the minimal system: those of a typical server, and those that the lab needs.
 const PACKAGES: &str = "systemd-sysv,adduser,bird2,iproute2,iputils-ping,kmod,procps,udev";
@@ -26,7 +26,7 @@ const SIZE: u64 = 2 << 30;
 /// Disables AVX-512, whose registers the user-mode kernel does not preserve (see `realclient/xstate.c`).
 const NO_AVX512: &str = "GLIBC_TUNABLES=glibc.cpu.hwcaps=-AVX512F,-AVX512VL,-AVX512BW,-AVX512CD,-AVX512DQ";
 /// Units that slow down each boot and that no test needs.
-const LEFT_OUT: &[&str] = &[
+const MASKED_UNITS: &[&str] = &[
     "apt-daily.timer",
     "apt-daily-upgrade.timer",
     "bird.service",
@@ -48,8 +48,8 @@ pub struct Debian {
 impl Debian {
     /// Returns the disk, making it first if the cache lacks it (a minute, and a 60 MB download).
     pub fn prepare(image: &Image) -> Result<Self> {
-        let cache = cache_folder();
-        let hash = hash_of([include_str!("debian.rs"), SERVE, UNIT].into_iter());
+        let cache = cache_dir();
+        let hash = hash_of([include_str!("debian.rs"), COMMAND_SERVER_SCRIPT, UNIT].into_iter());
         let disk = cache.join(format!("debian-12-{hash}.ext4"));
         let lock_path = cache.join("lock");
         let lock = File::create(&lock_path).map_err(|source| Error::io(&lock_path, source))?;
@@ -65,10 +65,10 @@ impl Debian {
     }
 
     /// Returns a bootable system that writes to the copy-on-write file `changes`.
-    pub fn system(&self, changes: &Path) -> System {
-        System {
+    pub fn system(&self, changes: &Path) -> BootSettings {
+        BootSettings {
             memory: "256M",
-            patience: PATIENCE,
+            patience: GUEST_COMMAND_TIMEOUT,
             arguments: vec![
                 format!("ubd0={},{}", changes.display(), self.disk.display()),
                 "root=/dev/ubda".into(),
@@ -91,12 +91,12 @@ fn make(root: &Path, disk: &Path, image: &Image) -> Result<()> {
         .arg(image.modules())
         .arg(root.join("usr/lib/")))?;
     let units = root.join("etc/systemd/system");
-    for unit in LEFT_OUT {
+    for unit in MASKED_UNITS {
         let masked = units.join(unit);
         symlink("/dev/null", &masked).map_err(|source| Error::io(&masked, source))?;
     }
     let wanted = units.join("multi-user.target.wants");
-    write(&root.join("usr/lib/lab/serve"), SERVE)?;
+    write(&root.join("usr/lib/lab/serve"), COMMAND_SERVER_SCRIPT)?;
     write(&units.join("serve.service"), UNIT)?;
     write(&root.join("etc/hostname"), "lns\n")?;
     fs::create_dir_all(&wanted)

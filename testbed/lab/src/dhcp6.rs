@@ -15,7 +15,7 @@ const DHCP6C: &str = "interface ppp0 { send ia-pd 0; request domain-name-servers
 const SCRIPT: &str = "#!/bin/sh\necho \"dhcp6 told $new_domain_name_servers\" >/dev/ttyS0\n";
 
 /// How long the client may take until its script has run.
-const TOLD_LIMIT: Duration = Duration::from_secs(20);
+const SCRIPT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Waits for a global IPv6 address on a guest's interface and returns it.
 pub fn global_address(guest: &Guest, interface: &str) -> Result<Ipv6Addr> {
@@ -45,14 +45,19 @@ pub fn start_dhcp6c(guest: &Guest) -> Result<()> {
 
 /// Waits for the client's hook script and returns the DNS servers. The script runs after the addresses are
 /// configured.
-pub fn name_servers(guest: &Guest) -> Result<Vec<Ipv6Addr>> {
+pub fn dns_servers(guest: &Guest) -> Result<Vec<Ipv6Addr>> {
     guest
-        .wait_for("the script of the DHCPv6 client", TOLD_LIMIT, 0, told)
+        .wait_for(
+            "the script of the DHCPv6 client",
+            SCRIPT_TIMEOUT,
+            0,
+            parse_dns_servers,
+        )
         .map_err(|error| Error::unmet(format!("{error}\n{}", guest.read("dhcp6c.log"))))
 }
 
 /// Parses an output line of the hook script.
-fn told(line: &str) -> Option<Vec<Ipv6Addr>> {
+fn parse_dns_servers(line: &str) -> Option<Vec<Ipv6Addr>> {
     let servers = line.strip_prefix("dhcp6 told")?;
     servers
         .split_whitespace()
@@ -65,10 +70,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_client_was_told_is_read() {
+    fn dns_servers_are_parsed_from_the_script_output() {
         let server = Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 0x53);
-        assert_eq!(told("dhcp6 told 2001:db8::53 "), Some(vec![server]));
-        assert_eq!(told("dhcp6 told "), Some(Vec::new()));
-        assert_eq!(told("ppp6 up ppp0 fe80::2 fe80::1 client"), None);
+        assert_eq!(parse_dns_servers("dhcp6 told 2001:db8::53 "), Some(vec![server]));
+        assert_eq!(parse_dns_servers("dhcp6 told "), Some(Vec::new()));
+        assert_eq!(parse_dns_servers("ppp6 up ppp0 fe80::2 fe80::1 client"), None);
     }
 }

@@ -10,8 +10,8 @@ use super::error::expect_that;
 use super::guest::Guest;
 
 /// How long a client may take until its interface is up.
-pub const UP_LIMIT: Duration = Duration::from_secs(20);
-const HANG_UP_LIMIT: Duration = Duration::from_secs(15);
+pub const INTERFACE_UP_TIMEOUT: Duration = Duration::from_secs(20);
+const HANG_UP_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The settings of xl2tpd and pppd.
 #[derive(Debug, Clone)]
@@ -115,16 +115,19 @@ impl<'a> Client<'a> {
     /// Waits until the interface of the last call is up.
     pub fn wait_up(&self) -> Result<Interface> {
         self.guest
-            .wait_for("the client's PPP interface", UP_LIMIT, self.since, |line| {
-                interface_of(line, "up")
-            })
+            .wait_for(
+                "the client's PPP interface",
+                INTERFACE_UP_TIMEOUT,
+                self.since,
+                |line| parse_interface_event(line, "up"),
+            )
             .map_err(|error| Error::unmet(format!("{error}\n{}", self.logs())))
     }
 
     /// Like [`Self::wait_up`], for IPV6CP. Returns the interface name and the LNS's link-local address.
     pub fn wait_ipv6_up(&self) -> Result<(String, Ipv6Addr)> {
         self.guest
-            .wait_for("the client's IPv6", UP_LIMIT, self.since, |line| {
+            .wait_for("the client's IPv6", INTERFACE_UP_TIMEOUT, self.since, |line| {
                 let mut words = line.strip_prefix("ppp6 up")?.split_whitespace();
                 let name = words.next()?.to_owned();
                 Some((name, words.nth(1)?.parse().ok()?))
@@ -136,7 +139,7 @@ impl<'a> Client<'a> {
     pub fn wait_down(&self, limit: Duration) -> Result<()> {
         self.guest
             .wait_for("the client's interface going down", limit, self.since, |line| {
-                interface_of(line, "down").map(drop)
+                parse_interface_event(line, "down").map(drop)
             })
             .map_err(|error| Error::unmet(format!("{error}\n{}", self.logs())))
     }
@@ -144,7 +147,7 @@ impl<'a> Client<'a> {
     /// Tells xl2tpd to hang up and waits for pppd to take the interface down.
     pub fn hang_up(&self) -> Result<()> {
         self.guest.check("echo 'd holdfast' >/run/xl2tpd/control")?;
-        self.wait_down(HANG_UP_LIMIT)?;
+        self.wait_down(HANG_UP_TIMEOUT)?;
         // pppd reports the interface as down before it exits, and the next call needs it to have exited.
         self.guest
             .check("while pidof pppd >/dev/null; do sleep 0.05; done")
@@ -199,7 +202,7 @@ impl<'a> Client<'a> {
 }
 
 /// Reads a line that `ip-up` or `ip-down` has written.
-fn interface_of(line: &str, event: &str) -> Option<Interface> {
+fn parse_interface_event(line: &str, event: &str) -> Option<Interface> {
     let mut words = line.strip_prefix("ppp ")?.strip_prefix(event)?.split_whitespace();
     let name = words.next()?.to_owned();
     Some(Interface {
@@ -247,15 +250,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_of_pppd_are_read() {
+    fn pppd_events_are_parsed() {
         let line = "ppp up ppp0 100.64.0.2 100.64.0.1 client";
         let interface = Interface {
             name: "ppp0".into(),
             local: Ipv4Addr::new(100, 64, 0, 2),
             peer: Ipv4Addr::new(100, 64, 0, 1),
         };
-        assert_eq!(interface_of(line, "up"), Some(interface));
-        assert_eq!(interface_of(line, "down"), None);
-        assert_eq!(interface_of("done 3 0", "up"), None);
+        assert_eq!(parse_interface_event(line, "up"), Some(interface));
+        assert_eq!(parse_interface_event(line, "down"), None);
+        assert_eq!(parse_interface_event("done 3 0", "up"), None);
     }
 }

@@ -1,4 +1,5 @@
-//! Debian's FreeRADIUS: fetched and unpacked into the cache, not installed, and run with a configuration of its own on loopback.
+//! Debian's FreeRADIUS: fetched and unpacked into the cache, not installed, and run with a configuration of
+//! its own on loopback.
 
 mod certificates;
 mod configuration;
@@ -20,7 +21,7 @@ use super::apt;
 use super::namespace::Namespace;
 use super::process::ProcessGroup;
 use crate::cleanup;
-use configuration::More;
+use configuration::ExtraConfig;
 
 pub use certificates::{SERVER_NAME, TlsFiles};
 
@@ -40,12 +41,12 @@ const PACKAGES: &[&str] = &[
     "libpcap0.8",
 ];
 /// Path of the default configuration within the packages.
-const SHIPPED: &str = "etc/freeradius/3.0";
+const DEFAULT_CONFIG_DIR: &str = "etc/freeradius/3.0";
 const READY: &str = "Ready to process requests";
 /// For authentication and for accounting.
-const USUAL_PORTS: (u16, u16) = (1812, 1813);
-const START_LIMIT: Duration = Duration::from_secs(30);
-const POLL: Duration = Duration::from_millis(20);
+const STANDARD_PORTS: (u16, u16) = (1812, 1813);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// An accounting record as attribute names and values. A repeated attribute keeps its last value.
 pub type Record = BTreeMap<String, String>;
@@ -63,7 +64,7 @@ impl FreeRadius {
     /// Starts a server on free loopback ports. `users` is the text of its `users` file.
     pub fn start(users: &str) -> Result<Self> {
         Self::start_at(None, (Ipv4Addr::LOCALHOST, unused_ports()?), users, |_, _| {
-            Ok(More::default())
+            Ok(ExtraConfig::default())
         })
     }
 
@@ -75,12 +76,12 @@ impl FreeRadius {
     /// Starts a server on `address` in a namespace, on the standard ports. It accepts any client with the
     /// secret.
     pub fn start_on(namespace: &Namespace, address: Ipv4Addr, users: &str) -> Result<Self> {
-        let more = |_: &Path, _: &Path| Ok(More::default());
-        Self::start_at(Some(namespace), (address, USUAL_PORTS), users, more)
+        let more = |_: &Path, _: &Path| Ok(ExtraConfig::default());
+        Self::start_at(Some(namespace), (address, STANDARD_PORTS), users, more)
     }
 
     /// Like [`Self::start_on`], but also accepts requests without a Message-Authenticator from `client`.
-    pub fn start_beside(
+    pub fn start_with_legacy_client(
         namespace: &Namespace,
         address: Ipv4Addr,
         users: &str,
@@ -90,19 +91,24 @@ impl FreeRadius {
             "client old {{\n  ipaddr = {client}\n  secret = {SECRET}\n  require_message_authenticator = no\n}}"
         );
         let more = |_: &Path, _: &Path| {
-            Ok(More {
+            Ok(ExtraConfig {
                 sites,
-                ..More::default()
+                ..ExtraConfig::default()
             })
         };
-        Self::start_at(Some(namespace), (address, USUAL_PORTS), users, more)
+        Self::start_at(Some(namespace), (address, STANDARD_PORTS), users, more)
     }
 
     /// Like [`Self::start_in`], with an SQL database for users whose names begin with `q`. It stores their
     /// accounting, counts their sessions, and leases them addresses from `leases` as the pool `sql`.
     pub fn start_with_database(namespace: &Namespace, users: &str, leases: &[Ipv4Addr]) -> Result<Self> {
         let more = |tree: &Path, folder: &Path| database::prepare(tree, folder, leases);
-        Self::start_at(Some(namespace), (Ipv4Addr::LOCALHOST, USUAL_PORTS), users, more)
+        Self::start_at(
+            Some(namespace),
+            (Ipv4Addr::LOCALHOST, STANDARD_PORTS),
+            users,
+            more,
+        )
     }
 
     /// Starts a server that also listens for RadSec, with certificates from FreeRADIUS's own scripts.
@@ -117,9 +123,9 @@ impl FreeRadius {
                 let made = certificates::make(tree, folder, port)?;
                 let sites = certificates::site(&made);
                 files = Some(made);
-                Ok(More {
+                Ok(ExtraConfig {
                     sites,
-                    ..More::default()
+                    ..ExtraConfig::default()
                 })
             },
         )?;
@@ -129,8 +135,8 @@ impl FreeRadius {
 
     /// Starts a server that sends a Disconnect-Request to `coa_port` for each accounting Start of the user
     /// `ada`. `lines` go into `pre-proxy` of the originating virtual server.
-    pub fn start_with_orders(users: &str, coa_port: u16, lines: &str) -> Result<Self> {
-        let more = |_: &Path, _: &Path| Ok(originate_coa::orders(coa_port, lines));
+    pub fn start_with_disconnect(users: &str, coa_port: u16, lines: &str) -> Result<Self> {
+        let more = |_: &Path, _: &Path| Ok(originate_coa::disconnect_on_start(coa_port, lines));
         Self::start_at(None, (Ipv4Addr::LOCALHOST, unused_ports()?), users, more)
     }
 
@@ -140,7 +146,7 @@ impl FreeRadius {
         let io = |source| Error::io("FreeRADIUS", source);
         let (tree, folder) = (
             unpacked()?,
-            cleanup::temporary_folder("holdfast-freeradius-").map_err(io)?,
+            cleanup::temporary_dir("holdfast-freeradius-").map_err(io)?,
         );
         let ports = unused_ports()?;
         stock::prepare(&tree, folder.path(), ports, users, lines)?;
@@ -151,11 +157,11 @@ impl FreeRadius {
         namespace: Option<&Namespace>,
         (address, ports): (Ipv4Addr, (u16, u16)),
         users: &str,
-        prepare: impl FnOnce(&Path, &Path) -> Result<More>,
+        prepare: impl FnOnce(&Path, &Path) -> Result<ExtraConfig>,
     ) -> Result<Self> {
         let tree = unpacked()?;
         let io = |source| Error::io("FreeRADIUS", source);
-        let folder = cleanup::temporary_folder("holdfast-freeradius-").map_err(io)?;
+        let folder = cleanup::temporary_dir("holdfast-freeradius-").map_err(io)?;
         let path = folder.path();
         fs::write(path.join("users"), users).map_err(io)?;
         let more = prepare(&tree, path)?;
@@ -189,7 +195,7 @@ impl FreeRadius {
     }
 
     fn wait_ready(&mut self) -> Result<()> {
-        let deadline = Instant::now() + START_LIMIT;
+        let deadline = Instant::now() + START_TIMEOUT;
         loop {
             let printed = self.log();
             if printed.contains(READY) {
@@ -203,7 +209,7 @@ impl FreeRadius {
                     "FreeRADIUS does not become ready:\n{printed}"
                 )));
             }
-            std::thread::sleep(POLL);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 

@@ -25,7 +25,7 @@ const PACKAGES: &[&str] = &[
 const GROUPS: &str = "root:x:0:\nfrrvty:x:1:root\n";
 /// FRR 8.4 loses routes when links flap, unless kernel nexthop objects are disabled.
 const ZEBRA: &str = "no zebra nexthop kernel enable\n";
-const START_LIMIT: Duration = Duration::from_secs(10);
+const START_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The configuration of bfdd and bgpd.
 #[derive(Clone, Debug, Default)]
@@ -123,7 +123,7 @@ fn spawn(
 }
 
 fn wait_socket(folder: &Path, zebra: &mut ProcessGroup) -> Result<()> {
-    let deadline = Instant::now() + START_LIMIT;
+    let deadline = Instant::now() + START_TIMEOUT;
     while !socket(folder).exists() {
         if zebra.status().is_some() || Instant::now() > deadline {
             let log = fs::read_to_string(folder.join("zebra.log")).unwrap_or_default();

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use holdfast_host::{Error, Result};
 
 use super::ACCESS_MTU;
-use super::image::{Image, System};
+use super::image::{BootSettings, Image};
 use super::namespace::Namespace;
 use super::process::ProcessGroup;
 
@@ -41,7 +41,7 @@ pub struct Guest {
     serial: UnixStream,
     journal: Arc<Journal>,
     jobs: AtomicU32,
-    /// See [`System::patience`].
+    /// See [`BootSettings::patience`].
     patience: Duration,
 }
 
@@ -50,7 +50,7 @@ impl Guest {
     /// `/share`.
     pub fn boot(
         image: &Image,
-        system: &System,
+        system: &BootSettings,
         place: &Namespace,
         tap: &str,
         folder: &Path,
@@ -66,7 +66,7 @@ impl Guest {
         let mut command = place.command("env");
         command.arg(format!("LD_PRELOAD={}", image.xstate().display()));
         command
-            .arg(format!("TMPDIR={}", memory_folder(folder).display()))
+            .arg(format!("TMPDIR={}", memory_dir(folder).display()))
             .arg(image.kernel());
         command.arg(format!("mem={}", system.memory));
         command
@@ -240,7 +240,7 @@ impl Drop for Guest {
 
 /// Returns the directory that backs the guest's memory: `/dev/shm` if it allows executable mappings, or else
 /// `folder`.
-fn memory_folder(folder: &Path) -> PathBuf {
+fn memory_dir(folder: &Path) -> PathBuf {
     let mounts = fs::read_to_string("/proc/mounts").unwrap_or_default();
     let fields = |line: &str| line.split(' ').map(str::to_owned).collect::<Vec<_>>();
     let usable = mounts.lines().map(fields).any(|field| {

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use holdfast_host::apt::cache_folder;
+use holdfast_host::apt::cache_dir;
 use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
 use md5::{Digest, Md5};
@@ -110,7 +110,7 @@ const PROGRAMS: &[&str] = &[
     "/usr/bin/dash",
 ];
 /// Paths that are not unpacked, to save disk space.
-const LEFT_OUT: &[&str] = &[
+const EXCLUDED_PATHS: &[&str] = &[
     "./usr/share/doc",
     "./usr/share/man",
     "./usr/share/locale",
@@ -118,20 +118,20 @@ const LEFT_OUT: &[&str] = &[
 ];
 
 /// Testbed scripts to install in the root file system, as (path, contents).
-const OWN_FILES: &[(&str, &str)] = &[
+const GUEST_SCRIPTS: &[(&str, &str)] = &[
     ("init", include_str!("../../realclient/init")),
-    ("serve", SERVE),
+    ("serve", COMMAND_SERVER_SCRIPT),
     ("etc/ppp/ip-up", include_str!("../../realclient/ip-up")),
     ("etc/ppp/ip-down", include_str!("../../realclient/ip-down")),
     ("etc/ppp/ipv6-up", include_str!("../../realclient/ipv6-up")),
 ];
 /// Script that runs in every guest and executes the host's commands.
-pub const SERVE: &str = include_str!("../../realclient/serve");
+pub const COMMAND_SERVER_SCRIPT: &str = include_str!("../../realclient/serve");
 const XSTATE_SOURCE: &str = include_str!("../../realclient/xstate.c");
 
 /// Boot settings of a guest.
 #[derive(Debug, Clone)]
-pub struct System {
+pub struct BootSettings {
     /// Memory size in the kernel's command line syntax, such as `96M`.
     pub memory: &'static str,
     /// Kernel arguments that select the root file system and the init program.
@@ -159,7 +159,7 @@ impl Image {
     }
 
     fn prepare_with(name: &str, more_packages: &[&str]) -> Result<Self> {
-        let cache = cache_folder();
+        let cache = cache_dir();
         fs::create_dir_all(&cache).map_err(|source| Error::io(&cache, source))?;
         let folder = cache.join(format!("{name}-{}", recipe_hash()));
         let lock_path = cache.join("lock");
@@ -195,8 +195,8 @@ impl Image {
     }
 
     /// Returns the boot settings of a client. All clients share one read-only root file system.
-    pub fn client(&self) -> System {
-        System {
+    pub fn client(&self) -> BootSettings {
+        BootSettings {
             memory: "96M",
             // Booting normally takes two seconds.
             patience: Duration::from_secs(60),
@@ -211,7 +211,7 @@ impl Image {
 }
 
 fn recipe_hash() -> String {
-    let own = OWN_FILES.iter().map(|(_, text)| *text);
+    let own = GUEST_SCRIPTS.iter().map(|(_, text)| *text);
     hash_of([include_str!("image.rs"), XSTATE_SOURCE].into_iter().chain(own))
 }
 
@@ -247,7 +247,7 @@ fn build(packages: &Path, more_packages: &[&str], folder: &Path) -> Result<()> {
         attempt(fs::create_dir_all(root.join(name)))?;
     }
     attempt(fs::remove_dir_all(root.join("var")).and_then(|()| fs::create_dir(root.join("var"))))?;
-    fill_in_busybox(&root)?;
+    link_busybox_applets(&root)?;
     for (name, text) in [
         ("passwd", "root:x:0:0:root:/root:/bin/sh\n"),
         ("group", "root:x:0:\n"),
@@ -255,7 +255,7 @@ fn build(packages: &Path, more_packages: &[&str], folder: &Path) -> Result<()> {
     ] {
         attempt(fs::write(root.join("etc").join(name), text))?;
     }
-    for (place, text) in OWN_FILES {
+    for (place, text) in GUEST_SCRIPTS {
         let path = root.join(place);
         attempt(fs::write(&path, text))?;
         attempt(fs::set_permissions(&path, Permissions::from_mode(0o755)))?;
@@ -273,7 +273,7 @@ fn unpack(package: &Path, root: &Path) -> Result<()> {
     let octets = archive.stdout.take().expect("standard output is piped");
     let mut tar = Command::new("tar");
     tar.args(["-x", "--keep-directory-symlink", "-C"]).arg(root);
-    tar.args(LEFT_OUT.iter().map(|folder| format!("--exclude={folder}")));
+    tar.args(EXCLUDED_PATHS.iter().map(|folder| format!("--exclude={folder}")));
     let unpacked = tar
         .stdin(octets)
         .status()
@@ -289,7 +289,7 @@ fn unpack(package: &Path, root: &Path) -> Result<()> {
 }
 
 /// Creates a symlink to busybox for each applet that no unpacked program provides.
-fn fill_in_busybox(root: &Path) -> Result<()> {
+fn link_busybox_applets(root: &Path) -> Result<()> {
     let shell = root.join("usr/bin/sh");
     let _ = fs::remove_file(&shell);
     symlink("dash", &shell).map_err(|source| Error::io(&shell, source))?; // busybox sh would prefer its own ping

@@ -19,8 +19,8 @@ use crate::cleanup;
 
 const PACKAGES: [&str; 2] = ["l2tpns", "libcli1.10"];
 /// Startup takes 1.5 s with the shortest timers.
-const START_LIMIT: Duration = Duration::from_secs(20);
-const MASTER: &str = "I am declaring myself the master!";
+const START_TIMEOUT: Duration = Duration::from_secs(20);
+const MASTER_LOG_LINE: &str = "I am declaring myself the master!";
 
 /// A running l2tpns; it is killed when dropped.
 #[derive(Debug)]
@@ -39,7 +39,7 @@ impl L2tpns {
         launcher: &[&str],
     ) -> Result<Self> {
         let tree = apt::unpacked("l2tpns", &PACKAGES)?;
-        let folder = cleanup::temporary_folder("holdfast-l2tpns-")
+        let folder = cleanup::temporary_dir("holdfast-l2tpns-")
             .map_err(|source| Error::io("a temporary folder", source))?;
         configure(folder.path(), startup_config, ip_pool)
             .map_err(|source| Error::io(folder.path(), source))?;
@@ -68,10 +68,10 @@ impl L2tpns {
     }
 
     fn wait_master(&mut self) -> Result<()> {
-        let deadline = Instant::now() + START_LIMIT;
+        let deadline = Instant::now() + START_TIMEOUT;
         loop {
             let printed = self.log();
-            if printed.contains(MASTER) {
+            if printed.contains(MASTER_LOG_LINE) {
                 return Ok(());
             }
             if let Some(status) = self.process.status() {
@@ -87,10 +87,7 @@ impl L2tpns {
 
 /// Returns the version of the l2tpns package.
 pub fn version() -> Result<String> {
-    let packages = apt::download(
-        &holdfast_host::apt::cache_folder().join("packages"),
-        &PACKAGES[..1],
-    )?;
+    let packages = apt::download(&holdfast_host::apt::cache_dir().join("packages"), &PACKAGES[..1])?;
     run(Command::new("dpkg-deb")
         .arg("--field")
         .args(packages)

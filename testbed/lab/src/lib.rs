@@ -54,7 +54,7 @@ use holdfast_host::{Error, Result};
 
 use crate::topology::Veth;
 use guest::Guest;
-use image::{Image, System};
+use image::{BootSettings, Image};
 use namespace::Namespace;
 
 /// The LNS's address on the access network.
@@ -62,9 +62,9 @@ pub const LNS_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 71, 0, 1);
 /// The LNS's address on the core network.
 pub const LNS_CORE_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 1);
 /// The address of the host behind the LNS.
-pub const BEHIND_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 2);
+pub const CORE_HOST_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 2);
 /// The IPv6 address of the host behind the LNS.
-pub const BEHIND_ADDRESS6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0xff, 0, 0, 0, 0, 2);
+pub const CORE_HOST_ADDRESS6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0xff, 0, 0, 0, 0, 2);
 /// Large enough for a subscriber's full-size packet plus the L2TP headers, without outer fragmentation.
 pub const ACCESS_MTU: u16 = 1600;
 /// Last octet of the first guest's address.
@@ -87,11 +87,13 @@ impl Lab {
         let behind = Namespace::create("behind")?;
         lns.ip("link add access type bridge")?;
         lns.bring_up("access", format!("{LNS_ADDRESS}/24"))?;
-        Veth::create([(&lns, "core"), (&behind, "eth0")], "")?
-            .up([format!("{LNS_CORE_ADDRESS}/24"), format!("{BEHIND_ADDRESS}/24")])?;
+        Veth::create([(&lns, "core"), (&behind, "eth0")], "")?.up([
+            format!("{LNS_CORE_ADDRESS}/24"),
+            format!("{CORE_HOST_ADDRESS}/24"),
+        ])?;
         behind.ip(&format!("route add default via {LNS_CORE_ADDRESS}"))?;
         lns.ip("-6 addr add 2001:db8:ff::1/64 dev core nodad")?;
-        behind.ip(&format!("-6 addr add {BEHIND_ADDRESS6}/64 dev eth0 nodad"))?;
+        behind.ip(&format!("-6 addr add {CORE_HOST_ADDRESS6}/64 dev eth0 nodad"))?;
         behind.ip("-6 route add default via 2001:db8:ff::1")?;
         lns.sysctl("ipv4/ip_forward", 1)?;
         lns.sysctl("ipv6/conf/all/forwarding", 1)?;
@@ -118,7 +120,7 @@ impl Lab {
     }
 
     /// Like [`Self::boot_guest`], for a system other than the client image.
-    pub fn boot_system(&self, system: &System) -> Result<Guest> {
+    pub fn boot_system(&self, system: &BootSettings) -> Result<Guest> {
         let number = self.guests.fetch_add(1, Ordering::Relaxed);
         self.lns.ip(&format!("tuntap add tap{number} mode tap"))?;
         self.lns
@@ -126,7 +128,7 @@ impl Lab {
         self.boot(system, number)
     }
 
-    fn boot(&self, system: &System, number: u8) -> Result<Guest> {
+    fn boot(&self, system: &BootSettings, number: u8) -> Result<Guest> {
         let address = Ipv4Addr::new(10, 71, 0, FIRST_GUEST + number);
         let folder = self.directory.join(format!("guest{number}"));
         let tap = format!("tap{number}");

@@ -29,6 +29,7 @@ pub use label::Label;
 pub use plan::Plan;
 pub use ppp::Authentication;
 pub use protocol::{
-    Answer, CallIds, Checked, Command, Event, HangUp, Line, Moment, Report, Session, SessionState, SinceMark,
+    Answer, CallIds, Command, Event, HangUp, LivenessResult, Milestone, OutputLine, Report, Session,
+    SessionState, SinceMark,
 };
 pub use tunnel::UNANSWERED;

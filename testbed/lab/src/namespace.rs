@@ -15,12 +15,12 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 /// iproute2's directory of named namespaces.
-const FOLDER: &str = "/run/netns";
+const NETNS_DIR: &str = "/run/netns";
 /// Prefix of all namespace names that the testbed creates.
 pub const PREFIX: &str = "hf-";
 
 /// Substring of the process name of every testbed build. The kernel truncates process names to 15 bytes.
-const PROGRAM: &str = "testb";
+const PROCESS_NAME_PART: &str = "testb";
 
 static SERIAL: AtomicU32 = AtomicU32::new(0);
 
@@ -73,7 +73,7 @@ impl Namespace {
     /// Runs a closure on a thread in the namespace. Sockets that the closure opens stay in the namespace,
     /// whichever thread uses them.
     pub fn enter<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Result<T> {
-        let path = Path::new(FOLDER).join(&self.name);
+        let path = Path::new(NETNS_DIR).join(&self.name);
         let handle = File::open(&path).map_err(|source| Error::io(&path, source))?;
         std::thread::scope(|scope| {
             let thread = scope.spawn(move || {
@@ -125,7 +125,7 @@ fn remove_where(doomed: impl Fn(u32) -> bool) {
             .filter(|(_, owner)| doomed(*owner))
             .map(|(name, _)| name)
     };
-    doomed_in(Path::new(FOLDER)).for_each(|name| remove(&name));
+    doomed_in(Path::new(NETNS_DIR)).for_each(|name| remove(&name));
     let folders = std::env::temp_dir();
     for name in doomed_in(&folders) {
         let _ = fs::remove_dir_all(folders.join(name));
@@ -155,7 +155,7 @@ fn owner_of(name: &str) -> Option<u32> {
 pub(super) fn is_testbed(pid: u32) -> bool {
     let alive = fs::read_link(format!("/proc/{pid}/exe")).is_ok();
     let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
-    alive && name.contains(PROGRAM)
+    alive && name.contains(PROCESS_NAME_PART)
 }
 
 #[cfg(test)]
@@ -163,7 +163,7 @@ mod tests {
     use super::owner_of;
 
     #[test]
-    fn a_name_tells_its_owner() {
+    fn owner_pid_is_parsed_from_the_name() {
         assert_eq!(owner_of("hf-4711-0-lns"), Some(4711));
         assert_eq!(owner_of("hf-lns"), None);
         assert_eq!(owner_of("other-4711-0-lns"), None);

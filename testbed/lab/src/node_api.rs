@@ -9,7 +9,7 @@ use holdfast_management::api::{
 use holdfast_protocol::{SessionId, TunnelId};
 
 /// Sends `request` and returns all replies.
-pub fn ask(socket: &Path, request: Request) -> Result<Vec<Reply>, ClientError> {
+pub fn send_request(socket: &Path, request: Request) -> Result<Vec<Reply>, ClientError> {
     let mut replies = Vec::new();
     Client::connect(socket)?.request::<ClientError>(request, |reply| {
         replies.push(reply);
@@ -20,7 +20,7 @@ pub fn ask(socket: &Path, request: Request) -> Result<Vec<Reply>, ClientError> {
 
 /// Returns the node's status, including counters.
 pub fn status(socket: &Path) -> Result<StatusReport, ClientError> {
-    let replies = ask(socket, Request::Status { counters: true })?;
+    let replies = send_request(socket, Request::Status { counters: true })?;
     let report = replies.into_iter().find_map(|reply| match reply {
         Reply::Status(report) => Some(*report),
         _ => None,
@@ -29,7 +29,7 @@ pub fn status(socket: &Path) -> Result<StatusReport, ClientError> {
 }
 
 pub fn tunnels(socket: &Path) -> Result<Vec<TunnelInfo>, ClientError> {
-    let replies = ask(socket, Request::Tunnels)?;
+    let replies = send_request(socket, Request::Tunnels)?;
     let tunnels = replies.into_iter().filter_map(|reply| match reply {
         Reply::Tunnel(tunnel) => Some(*tunnel),
         _ => None,
@@ -38,7 +38,7 @@ pub fn tunnels(socket: &Path) -> Result<Vec<TunnelInfo>, ClientError> {
 }
 
 pub fn sessions(socket: &Path) -> Result<Vec<SessionInfo>, ClientError> {
-    let replies = ask(socket, Request::Sessions { user: None })?;
+    let replies = send_request(socket, Request::Sessions { user: None })?;
     let sessions = replies.into_iter().filter_map(|reply| match reply {
         Reply::Session(session) => Some(*session),
         _ => None,
@@ -48,16 +48,16 @@ pub fn sessions(socket: &Path) -> Result<Vec<SessionInfo>, ClientError> {
 
 /// Injects a fault into the node.
 pub fn inject(socket: &Path, fault: Fault) -> Result<(), ClientError> {
-    ask(socket, Request::Inject { fault }).map(drop)
+    send_request(socket, Request::Inject { fault }).map(drop)
 }
 
 /// Returns a fault that makes a tunnel's actor panic.
-pub fn tunnel_target(tunnel: u16) -> Fault {
+pub fn tunnel_panic(tunnel: u16) -> Fault {
     Fault::ActorPanic(Target::Tunnel(tunnel_id(tunnel)))
 }
 
 /// Returns a fault that makes a session's actor panic.
-pub fn session_target(session: &SessionInfo) -> Fault {
+pub fn session_panic(session: &SessionInfo) -> Fault {
     let id = SessionId::new(session.session_id).expect("a session's id is not zero");
     Fault::ActorPanic(Target::Session(tunnel_id(session.tunnel_id), id))
 }
@@ -67,7 +67,7 @@ fn tunnel_id(tunnel: u16) -> TunnelId {
 }
 
 /// Returns the non-zero error counters and limit hits, by name.
-pub fn troubles(status: &StatusReport) -> BTreeMap<String, u64> {
+pub fn error_counters(status: &StatusReport) -> BTreeMap<String, u64> {
     const KINDS: [&str; 7] = [
         "dropped",
         "refused",

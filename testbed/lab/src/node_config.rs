@@ -112,7 +112,7 @@ impl NodeUnderTest {
 
     /// Like [`Self::new`], with custom settings.
     pub fn with(program: &Path, settings: &Settings) -> io::Result<Self> {
-        let folder = cleanup::temporary_folder("holdfast-testbed-")?;
+        let folder = cleanup::temporary_dir("holdfast-testbed-")?;
         let address = match settings.listen {
             Some(address) => address,
             None => SocketAddr::from(([127, 0, 0, 1], unused_port()?)),
@@ -146,7 +146,7 @@ impl NodeUnderTest {
     /// shortly after its parent process.
     pub fn kill(&mut self) -> Result<()> {
         self.daemon.kill().map_err(Error::unmet)?;
-        let lock = self.data_folder().join("lock");
+        let lock = self.data_dir().join("lock");
         let free = fs::File::open(&lock).and_then(|lock| lock.lock());
         free.map_err(|source| Error::io(&lock, source))
     }
@@ -170,15 +170,15 @@ impl NodeUnderTest {
     }
 
     pub fn config_file(&self) -> PathBuf {
-        self.folder().join("holdfast.toml")
+        self.directory().join("holdfast.toml")
     }
 
-    pub fn folder(&self) -> &Path {
+    pub fn directory(&self) -> &Path {
         self.folder.path()
     }
 
     /// Returns the node's data directory.
-    pub fn data_folder(&self) -> &Path {
+    pub fn data_dir(&self) -> &Path {
         &self.data_dir
     }
 
@@ -188,9 +188,9 @@ impl NodeUnderTest {
     }
 
     /// Kills the node and preserves its data, log and configuration for debugging. Returns their directory.
-    pub fn keep(mut self) -> io::Result<PathBuf> {
+    pub fn preserve_files(mut self) -> io::Result<PathBuf> {
         self.daemon.kill().map_err(io::Error::other)?;
-        Ok(cleanup::keep_folder(self.folder))
+        Ok(cleanup::persist_dir(self.folder))
     }
 }
 

@@ -6,14 +6,14 @@ use std::{fs, io};
 
 use holdfast_host::command::run;
 use holdfast_host::daemon::{self, build};
-use holdfast_host::toolchain::{own_profile, target_folder, workspace};
+use holdfast_host::toolchain::{current_profile, target_dir, workspace};
 
 /// The commit to which an upgrade can be rolled back.
 pub const PREVIOUS_RELEASE: &str = "05707f7";
 
 /// Returns `given`, or else builds the daemon from this workspace with the running executable's profile.
 pub fn find_or_build(given: Option<&Path>) -> io::Result<PathBuf> {
-    find_or_build_in(&own_profile(), given)
+    find_or_build_in(&current_profile(), given)
 }
 
 /// Like [`find_or_build`], with the given cargo profile.
@@ -30,18 +30,18 @@ pub fn build_next() -> io::Result<PathBuf> {
     let mut flags = std::env::var("RUSTFLAGS").unwrap_or_default();
     flags += " --cfg holdfast_next";
     build(
-        build_command(&own_profile())
+        build_command(&current_profile())
             .env("RUSTFLAGS", flags.trim_start())
             .env_remove("CARGO_ENCODED_RUSTFLAGS")
             .arg("--target-dir")
-            .arg(target_folder().join("next")),
+            .arg(target_dir().join("next")),
     )
 }
 
 /// Builds an earlier release from the Git history. Later runs reuse its sources and its build.
 pub fn build_release(commit: &str) -> io::Result<PathBuf> {
     println!("building release {commit} from the Git history");
-    let directory = target_folder().join("releases").join(commit);
+    let directory = target_dir().join("releases").join(commit);
     let sources = directory.join("sources");
     if !sources.exists() {
         fs::create_dir_all(&directory)?;
@@ -58,14 +58,15 @@ pub fn build_release(commit: &str) -> io::Result<PathBuf> {
         fs::rename(unfinished.keep(), &sources)?;
     }
     build(
-        build_command(&own_profile())
+        build_command(&current_profile())
             .current_dir(sources)
             .arg("--target-dir")
             .arg(directory.join("target")),
     )
 }
 
-/// Uses the features of the whole workspace, with which this program was built too, so only the last step is left to do.
+/// Uses the features of the whole workspace, with which this program was built too, so only the last step is
+/// left to do.
 fn build_command(profile: &str) -> Command {
     daemon::build_command(profile, &["--workspace"])
 }

@@ -18,7 +18,7 @@ use super::namespace::is_testbed;
 static GROUPS: Mutex<BTreeSet<i32>> = Mutex::new(BTreeSet::new());
 
 /// How long an interrupted testbed process may take to clean up.
-const CLEANUP_LIMIT: Duration = Duration::from_secs(5);
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Sleep between two checks of a wait loop.
 pub const POLL: Duration = Duration::from_millis(10);
@@ -77,7 +77,7 @@ pub fn kill_all_for_exit() {
     let testbeds: Vec<_> = testbeds
         .filter(|group| kill(Pid::from_raw(**group), Signal::SIGTERM).is_ok())
         .collect();
-    let until = Instant::now() + CLEANUP_LIMIT;
+    let until = Instant::now() + CLEANUP_TIMEOUT;
     while testbeds.iter().any(|group| is_testbed(group.cast_unsigned())) && Instant::now() < until {
         std::thread::sleep(POLL);
     }

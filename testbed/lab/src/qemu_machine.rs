@@ -10,7 +10,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use holdfast_host::apt::{cache_folder, install_missing};
+use holdfast_host::apt::{cache_dir, install_missing};
 use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
 
@@ -128,8 +128,8 @@ struct Igb {
 }
 
 impl Igb {
-    /// With `-icount`, the machine's time depends on the instructions that it executes and not on the host's load, so timeouts of
-    /// milliseconds work.
+    /// With `-icount`, the machine's time depends on the instructions that it executes and not on the host's
+    /// load, so timeouts of milliseconds work.
     fn emulator(&self) -> Command {
         let mut command = Command::new(self.qemu.join("usr/bin/qemu-system-x86_64"));
         command.env("QEMU_MODULE_DIR", self.qemu.join("usr/lib/x86_64-linux-gnu/qemu"));
@@ -162,7 +162,8 @@ impl Machine {
         Self::with_kernel(CLOUD_KERNEL)
     }
 
-    /// A machine in which a cable joins `eth0` and `eth1`, another `eth2` and `eth3`, and so on. Fetches what the cache lacks (100 MB).
+    /// A machine in which a cable joins `eth0` and `eth1`, another `eth2` and `eth3`, and so on. Fetches what
+    /// the cache lacks (100 MB).
     pub fn with_igb(cables: u8) -> Result<Self> {
         let machine = Self::with_kernel(FULL_KERNEL)?;
         let qemu = apt::unpacked_backports("qemu-backports", BACKPORTS)?;
@@ -191,7 +192,7 @@ impl Machine {
 
     fn with_kernel(kernel: &str) -> Result<Self> {
         install_missing(&[("qemu-system-x86_64", "qemu-system-x86")])?;
-        let newest = apt::download(&cache_folder().join("packages"), &[kernel])?;
+        let newest = apt::download(&cache_dir().join("packages"), &[kernel])?;
         let depends = run(Command::new("dpkg-deb")
             .arg("--field")
             .args(newest)

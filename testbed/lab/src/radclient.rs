@@ -12,7 +12,7 @@ use super::namespace::Namespace;
 
 /// Sends a `coa` or `disconnect` request with `attributes` and a timestamp, and waits up to three seconds.
 /// Returns the output of `radclient`.
-pub fn order(
+pub fn send_request(
     namespace: Option<&Namespace>,
     target: SocketAddr,
     kind: &str,
@@ -29,8 +29,8 @@ pub fn order(
     )
 }
 
-/// Like [`order`], but sends the identical packet every second, up to `times` times, until it is answered.
-pub fn repeat(
+/// Like [`send_request`], but sends the identical packet every second, up to `times` times, until it is answered.
+pub fn send_with_retries(
     namespace: &Namespace,
     target: SocketAddr,
     kind: &str,
@@ -62,7 +62,7 @@ fn send(
     // Make each request unique. `radclient` picks random Identifiers, so one in 256 equal requests within a
     // second would look like a retransmission and get the earlier reply.
     let mark: u64 = rand::random();
-    writeln!(input, "{},Proxy-State={mark:#018x}", dated(attributes)?).map_err(failed)?;
+    writeln!(input, "{},Proxy-State={mark:#018x}", with_timestamp(attributes)?).map_err(failed)?;
     drop(input);
     let output = radclient.wait_with_output().map_err(failed)?;
     let said = [output.stdout, output.stderr].concat();
@@ -70,7 +70,7 @@ fn send(
 }
 
 /// Appends an Event-Timestamp, without which the daemon ignores the request.
-pub fn dated(attributes: &str) -> Result<String> {
+pub fn with_timestamp(attributes: &str) -> Result<String> {
     let now = SystemTime::UNIX_EPOCH.elapsed().map_err(Error::unmet)?;
     Ok(format!("{attributes},Event-Timestamp={}", now.as_secs()))
 }

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-use holdfast_host::command::{own_program, run};
+use holdfast_host::command::{current_executable, run};
 use holdfast_host::{Error, Result};
 use holdfast_management::api::types::SessionInfo;
 use nix::sys::signal::Signal;
@@ -16,8 +16,8 @@ use serde_json::Value;
 use super::process::{POLL, ProcessGroup};
 use super::{LNS_ADDRESS, Lab};
 
-const START_LIMIT: Duration = Duration::from_secs(15);
-const STOP_LIMIT: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(15);
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Password of all test users, such as [`USERS`].
 pub const PASSWORD: &str = "correct horse";
@@ -112,7 +112,7 @@ impl<'a> Server<'a> {
             .stdout(log.try_clone().map_err(failed)?)
             .stderr(log);
         self.process = Some(ProcessGroup::spawn(&mut command)?);
-        let deadline = Instant::now() + START_LIMIT;
+        let deadline = Instant::now() + START_TIMEOUT;
         loop {
             if let Some(status) = self.process.as_mut().and_then(|group| group.status()) {
                 return Err(Error::unmet(format!(
@@ -120,7 +120,7 @@ impl<'a> Server<'a> {
                     self.log()
                 )));
             }
-            match self.ask(&["status", "--json"]) {
+            match self.run_json(&["status", "--json"]) {
                 Ok(_) => return Ok(()),
                 Err(error) if Instant::now() >= deadline => {
                     return Err(Error::unmet(format!(
@@ -148,12 +148,12 @@ impl<'a> Server<'a> {
             .ok_or_else(|| Error::unmet("holdfast is not running"))?;
         process.signal(Signal::SIGTERM)?;
         process
-            .wait(STOP_LIMIT)
+            .wait(STOP_TIMEOUT)
             .map_err(|error| Error::unmet(format!("{error}\n{}", self.log())))
     }
 
     /// Runs a `holdfast` command and parses its output. `arguments` must include `--json`.
-    pub fn ask(&self, arguments: &[&str]) -> Result<Value> {
+    pub fn run_json(&self, arguments: &[&str]) -> Result<Value> {
         let mut command = self.lab.lns.command(program());
         let text = run(command
             .args(arguments)
@@ -165,7 +165,7 @@ impl<'a> Server<'a> {
 
     /// Returns the sessions that `holdfast sessions --json` lists.
     pub fn sessions(&self) -> Result<Vec<SessionInfo>> {
-        let answer = self.ask(&["sessions", "--json"])?;
+        let answer = self.run_json(&["sessions", "--json"])?;
         serde_json::from_value(answer.clone())
             .map_err(|error| Error::unmet(format!("`holdfast sessions --json`: {error} in {answer}")))
     }
@@ -178,7 +178,7 @@ impl<'a> Server<'a> {
 
 /// Returns the path of the `holdfast` binary, which is next to this executable.
 fn program() -> PathBuf {
-    own_program().with_file_name("holdfast")
+    current_executable().with_file_name("holdfast")
 }
 
 fn configuration_path(lab: &Lab) -> PathBuf {

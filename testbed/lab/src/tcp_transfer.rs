@@ -9,10 +9,10 @@ use holdfast_host::{Error, Result};
 use md5::{Digest, Md5};
 
 use super::process::POLL;
-use super::{BEHIND_ADDRESS, Lab};
+use super::{CORE_HOST_ADDRESS, Lab};
 
 /// Far longer than any transfer in the tests.
-const TRANSFER_LIMIT: Duration = Duration::from_secs(120);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(120);
 const BLOCK: usize = 64 * 1024;
 
 /// A server that handles one connection and returns the MD5 sum of the transferred data.
@@ -27,7 +27,7 @@ impl Transfer {
     pub fn source(lab: &Lab, length: usize) -> Result<Self> {
         Self::serve(lab, move |mut stream| {
             let mut hash = Md5::new();
-            let mut numbers = Numbers(0x9e37_79b9_7f4a_7c15);
+            let mut numbers = XorShift64(0x9e37_79b9_7f4a_7c15);
             let mut left = length;
             while left > 0 {
                 let block = numbers.block(left.min(BLOCK));
@@ -59,7 +59,7 @@ impl Transfer {
     ) -> Result<Self> {
         let bound = lab
             .behind
-            .enter(|| TcpListener::bind(SocketAddrV4::new(BEHIND_ADDRESS, 0)))?;
+            .enter(|| TcpListener::bind(SocketAddrV4::new(CORE_HOST_ADDRESS, 0)))?;
         let failed = |source| Error::io("service behind the LNS", source);
         let listener = bound.map_err(failed)?;
         let port = listener.local_addr().map_err(failed)?.port();
@@ -67,8 +67,8 @@ impl Transfer {
         let thread = thread::spawn(move || {
             let stream = accept(&listener)?;
             stream.set_nonblocking(false)?;
-            stream.set_read_timeout(Some(TRANSFER_LIMIT))?;
-            stream.set_write_timeout(Some(TRANSFER_LIMIT))?;
+            stream.set_read_timeout(Some(TRANSFER_TIMEOUT))?;
+            stream.set_write_timeout(Some(TRANSFER_TIMEOUT))?;
             work(stream)
         });
         Ok(Self { port, thread })
@@ -85,7 +85,7 @@ impl Transfer {
 }
 
 fn accept(listener: &TcpListener) -> std::io::Result<TcpStream> {
-    let deadline = Instant::now() + TRANSFER_LIMIT;
+    let deadline = Instant::now() + TRANSFER_TIMEOUT;
     loop {
         match listener.accept() {
             Ok((stream, _)) => return Ok(stream),
@@ -98,9 +98,9 @@ fn accept(listener: &TcpListener) -> std::io::Result<TcpStream> {
 }
 
 /// Generates pseudo-random data, so that duplicated or reordered segments change the checksum.
-struct Numbers(u64);
+struct XorShift64(u64);
 
-impl Numbers {
+impl XorShift64 {
     fn block(&mut self, length: usize) -> Vec<u8> {
         let mut block = Vec::with_capacity(length + 8);
         while block.len() < length {

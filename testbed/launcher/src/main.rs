@@ -1,7 +1,7 @@
 //! `cargo testbed`: builds and runs the program that implements the subcommand.
 //!
-//! A cargo alias cannot choose a package or a profile by its arguments. This crate has no dependencies, so that it builds
-//! in a second.
+//! A cargo alias cannot choose a package or a profile by its arguments. This crate has no dependencies, so
+//! that it builds in a second.
 
 use std::env;
 use std::os::unix::process::CommandExt;
@@ -18,7 +18,8 @@ fn main() -> ExitCode {
     };
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.args(["run", "--profile", profile, "--package", package, "--"]);
-    // `cargo run` has set these for the launcher. If they leak into the build, `ring` and its dependents are built twice.
+    // `cargo run` has set these for the launcher. If they leak into the build, `ring` and its dependents are
+    // built twice.
     for (name, _) in env::vars_os() {
         let text = name.to_string_lossy();
         if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {

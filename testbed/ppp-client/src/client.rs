@@ -9,7 +9,7 @@ use holdfast_ppp::frame::{self, Frame};
 use holdfast_ppp::packet::{ConfigOption, Packet, encode_options, parse_options};
 use md5::{Digest, Md5};
 
-use super::mppe_client::Encrypted;
+use super::mppe_client::MppeClient;
 use crate::mschap;
 
 const CHAP: u16 = 0xc223;
@@ -30,12 +30,12 @@ const PROTOCOL_REJECT: u8 = 8;
 const ECHO_REQUEST: u8 = 9;
 const ECHO_REPLY: u8 = 10;
 
-const REPEAT: Duration = Duration::from_secs(3);
+const RETRANSMIT_INTERVAL: Duration = Duration::from_secs(3);
 const TRIES: u32 = 10;
 
 /// A frame that is retransmitted until the server answers.
 #[derive(Debug, Default)]
-struct Asking {
+struct PendingRequest {
     frame: Vec<u8>,
     again_at: Option<Duration>,
     tries: u32,
@@ -56,7 +56,7 @@ impl Layer {
 
 /// Why the client's interface went down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fall {
+pub enum DownReason {
     /// The subscriber or the LAC initiated it.
     Wanted,
     /// The server renegotiated PPP.
@@ -71,7 +71,7 @@ pub enum Event {
     /// The interface is up with this address.
     Up(Ipv4Addr),
     /// The interface is down.
-    Down(Fall),
+    Down(DownReason),
     /// The link is finished: it was terminated, or a request went unanswered ten times.
     Over,
 }
@@ -93,10 +93,10 @@ pub struct Client {
     pub wants_ipv6: bool,
     /// The authentication protocol that the server requested.
     method: Vec<u8>,
-    encrypted: Option<Box<Encrypted>>,
+    encrypted: Option<Box<MppeClient>>,
     authenticated: bool,
     options: Vec<ConfigOption>,
-    asking: Asking,
+    asking: PendingRequest,
     echo: u8,
     /// Whether a request went unanswered ten times.
     pub gave_up: bool,
@@ -133,7 +133,7 @@ impl Client {
             encrypted: None,
             authenticated: false,
             options: vec![ConfigOption::new(3, [0; 4])],
-            asking: Asking::default(),
+            asking: PendingRequest::default(),
             echo: 0,
             gave_up: false,
             ups: 0,
@@ -146,9 +146,9 @@ impl Client {
         }
     }
 
-    /// A client that exercises more of the negotiation, and never gives up. It also asks for compression and DNS servers,
-    /// retransmits or rejects IPV6CP, and gives each PAP request a new identifier. It answers CHAP-MD5 and MS-CHAPv2
-    /// without MPPE, and never repeats a CHAP Response.
+    /// A client that exercises more of the negotiation, and never gives up. It also asks for compression and
+    /// DNS servers, retransmits or rejects IPV6CP, and gives each PAP request a new identifier. It answers
+    /// CHAP-MD5 and MS-CHAPv2 without MPPE, and never repeats a CHAP Response.
     pub fn full(name: &str, password: &'static str, magic: u32) -> Self {
         let options = [(2, [0, 0x2d, 15, 1]), (3, [0; 4]), (129, [0; 4]), (131, [0; 4])];
         Self {
@@ -199,7 +199,7 @@ impl Client {
 
     /// Starts or restarts LCP.
     pub fn dial(&mut self, now: Duration) {
-        self.take_down(Fall::Wanted);
+        self.take_down(DownReason::Wanted);
         self.encrypted = None;
         self.lcp = Layer {
             id: self.lcp.id.wrapping_add(1),
@@ -207,30 +207,30 @@ impl Client {
         };
         let compression: &[u8] = if self.is_full { &[7, 2, 8, 2] } else { &[] };
         let options = [&[1, 4, 5, 0xd4, 5, 6][..], &self.magic.to_be_bytes(), compression].concat();
-        self.ask(now, LCP, self.lcp.id, &options);
+        self.send_request(now, LCP, self.lcp.id, &options);
     }
 
     /// Ends the link.
     pub fn hang_up(&mut self, now: Duration) {
-        self.take_down(Fall::Wanted);
+        self.take_down(DownReason::Wanted);
         self.terminated = true;
         let frame = encode(LCP, TERMINATE, 77, &[]);
-        self.repeat(now, frame);
+        self.send_until_answered(now, frame);
     }
 
     /// Renegotiates PPP within the same call.
     pub fn renegotiate(&mut self, now: Duration) {
         if self.is_up() {
-            self.take_down(Fall::Wanted);
+            self.take_down(DownReason::Wanted);
             self.dial(now);
         }
     }
 
     /// Renegotiates only IPCP.
-    pub fn redo_ipcp(&mut self, now: Duration) {
-        self.take_down(Fall::Wanted);
+    pub fn renegotiate_ipcp(&mut self, now: Duration) {
+        self.take_down(DownReason::Wanted);
         self.ipcp.acking = false;
-        self.ask_ipcp(now);
+        self.send_ipcp_request(now);
     }
 
     /// Sends an LCP Echo-Request.
@@ -243,28 +243,28 @@ impl Client {
     }
 
     /// Takes the interface down, if it is up.
-    pub fn take_down(&mut self, why: Fall) {
+    pub fn take_down(&mut self, why: DownReason) {
         if self.is_up() {
             self.downs += 1;
             self.events.push(Event::Down(why));
         }
     }
 
-    fn ask(&mut self, now: Duration, protocol: u16, id: u8, data: &[u8]) {
+    fn send_request(&mut self, now: Duration, protocol: u16, id: u8, data: &[u8]) {
         let frame = encode(protocol, REQUEST, id, data);
-        self.repeat(now, frame);
+        self.send_until_answered(now, frame);
     }
 
-    fn repeat(&mut self, now: Duration, frame: Vec<u8>) {
+    fn send_until_answered(&mut self, now: Duration, frame: Vec<u8>) {
         self.out.push(frame.clone());
-        self.asking = Asking {
+        self.asking = PendingRequest {
             frame,
-            again_at: Some(now + REPEAT),
+            again_at: Some(now + RETRANSMIT_INTERVAL),
             tries: 1,
         };
     }
 
-    fn answer(&mut self, protocol: u16, code: u8, id: u8, data: &[u8]) {
+    fn send_once(&mut self, protocol: u16, code: u8, id: u8, data: &[u8]) {
         self.out.push(encode(protocol, code, id, data));
     }
 
@@ -307,7 +307,7 @@ impl Client {
             return self.events.push(Event::Over);
         }
         self.asking.tries += 1;
-        self.asking.again_at = Some(now + REPEAT);
+        self.asking.again_at = Some(now + RETRANSMIT_INTERVAL);
         self.out.push(self.asking.frame.clone());
         self.out.extend(
             self.encrypted
@@ -348,7 +348,7 @@ impl Client {
             IPCP if self.authenticated => self.handle_ipcp(now, &packet),
             IPV6CP if self.authenticated && self.wants_ipv6 => self.handle_ipv6cp(now, &packet),
             IPV6CP if self.authenticated && self.is_full => {
-                self.answer(LCP, PROTOCOL_REJECT, 1, &IPV6CP.to_be_bytes())
+                self.send_once(LCP, PROTOCOL_REJECT, 1, &IPV6CP.to_be_bytes())
             }
             _ => {}
         }
@@ -359,7 +359,7 @@ impl Client {
         const RESPONSE: u8 = 2;
         const SUCCESS: u8 = 3;
         const MD5: u8 = 5;
-        let is_proof = |encrypted: &Encrypted| {
+        let is_proof = |encrypted: &MppeClient| {
             encrypted.id == packet.id && packet.data.starts_with(encrypted.proof.as_bytes())
         };
         match packet.code {
@@ -372,14 +372,14 @@ impl Client {
                         .into(),
                 };
                 let data = [&[value.len() as u8], &value[..], &self.name].concat();
-                self.answer(CHAP, RESPONSE, packet.id, &data);
+                self.send_once(CHAP, RESPONSE, packet.id, &data);
             }
             CHALLENGE => {
                 if let Some((encrypted, data)) =
-                    Encrypted::respond(packet.id, packet.data, &self.name, self.magic)
+                    MppeClient::respond(packet.id, packet.data, &self.name, self.magic)
                 {
                     self.encrypted = Some(Box::new(encrypted));
-                    self.repeat(now, encode(CHAP, RESPONSE, packet.id, &data));
+                    self.send_until_answered(now, encode(CHAP, RESPONSE, packet.id, &data));
                 }
             }
             SUCCESS if self.is_full || self.encrypted.as_deref().is_some_and(is_proof) => {
@@ -394,7 +394,7 @@ impl Client {
         if let Some(encrypted) = self.encrypted.as_mut().filter(|_| is_up)
             && encrypted.handle_data(frame).is_err()
         {
-            self.take_down(Fall::Terminated);
+            self.take_down(DownReason::Terminated);
             self.events.push(Event::Over);
         }
     }
@@ -404,7 +404,7 @@ impl Client {
             REQUEST if self.terminated => {}
             REQUEST => {
                 if self.lcp.is_open() {
-                    self.take_down(Fall::Renegotiated);
+                    self.take_down(DownReason::Renegotiated);
                     self.dial(now);
                 }
                 self.lcp_requests += 1;
@@ -412,19 +412,19 @@ impl Client {
                 let method = options.iter().find(|option| option.kind == 3);
                 self.method = method.map_or(Vec::new(), |option| option.value.clone());
                 self.lcp.acking = true;
-                self.answer(LCP, ACK, packet.id, packet.data);
-                self.lcp_may_be_open(now);
+                self.send_once(LCP, ACK, packet.id, packet.data);
+                self.check_lcp_open(now);
             }
             ACK if packet.id == self.lcp.id && !self.lcp.acked => {
                 self.lcp.acked = true;
                 self.asking.again_at = None;
-                self.lcp_may_be_open(now);
+                self.check_lcp_open(now);
             }
             TERMINATE => {
-                self.take_down(Fall::Terminated);
+                self.take_down(DownReason::Terminated);
                 self.terminated = true;
                 self.asking.again_at = None;
-                self.answer(LCP, TERMINATE_ACK, packet.id, &[]);
+                self.send_once(LCP, TERMINATE_ACK, packet.id, &[]);
                 self.events.push(Event::Over);
             }
             TERMINATE_ACK if self.terminated => {
@@ -433,13 +433,13 @@ impl Client {
             }
             ECHO_REQUEST if packet.data.len() >= 4 => {
                 let data = [&self.magic.to_be_bytes(), &packet.data[4..]].concat();
-                self.answer(LCP, ECHO_REPLY, packet.id, &data);
+                self.send_once(LCP, ECHO_REPLY, packet.id, &data);
             }
             _ => {}
         }
     }
 
-    fn lcp_may_be_open(&mut self, now: Duration) {
+    fn check_lcp_open(&mut self, now: Duration) {
         if !self.lcp.is_open() {
             return;
         }
@@ -466,13 +466,13 @@ impl Client {
         };
         let fields =
             [&self.name, self.password.as_bytes()].map(|field| [&[field.len() as u8], field].concat());
-        self.ask(now, PAP, id, &fields.concat());
+        self.send_request(now, PAP, id, &fields.concat());
     }
 
     fn enter_network(&mut self, now: Duration) {
         if !self.authenticated {
             self.authenticated = true;
-            self.ask_ipcp(now);
+            self.send_ipcp_request(now);
             if self.wants_ipv6 {
                 self.ask_ipv6cp(now);
             }
@@ -494,8 +494,8 @@ impl Client {
 
     fn send_ipv6cp_request(&mut self, now: Duration) {
         let interface_id = [&[1, 10, 2, 0, 0, 0][..], &self.magic.to_be_bytes()].concat();
-        self.answer(IPV6CP, REQUEST, self.ipv6cp.id, &interface_id);
-        self.ipv6cp_again_at = self.is_full.then_some(now + REPEAT);
+        self.send_once(IPV6CP, REQUEST, self.ipv6cp.id, &interface_id);
+        self.ipv6cp_again_at = self.is_full.then_some(now + RETRANSMIT_INTERVAL);
     }
 
     fn handle_ipv6cp(&mut self, now: Duration, packet: &Packet<'_>) {
@@ -505,34 +505,34 @@ impl Client {
                     self.ask_ipv6cp(now);
                 }
                 self.ipv6cp.acking = true;
-                self.answer(IPV6CP, ACK, packet.id, packet.data);
+                self.send_once(IPV6CP, ACK, packet.id, packet.data);
             }
             ACK if packet.id == self.ipv6cp.id => (self.ipv6cp.acked, self.ipv6cp_again_at) = (true, None),
             _ => {}
         }
     }
 
-    fn ask_ipcp(&mut self, now: Duration) {
+    fn send_ipcp_request(&mut self, now: Duration) {
         self.ipcp.id = self.ipcp.id.wrapping_add(1);
         self.ipcp.acked = false;
-        self.ask(now, IPCP, self.ipcp.id, &encode_options(&self.options));
+        self.send_request(now, IPCP, self.ipcp.id, &encode_options(&self.options));
     }
 
     fn handle_ipcp(&mut self, now: Duration, packet: &Packet<'_>) {
         match packet.code {
             REQUEST => {
                 if self.ipcp.is_open() {
-                    self.take_down(Fall::Renegotiated);
-                    self.ask_ipcp(now);
+                    self.take_down(DownReason::Renegotiated);
+                    self.send_ipcp_request(now);
                 }
                 self.ipcp.acking = true;
-                self.answer(IPCP, ACK, packet.id, packet.data);
-                self.ipcp_may_be_open(now);
+                self.send_once(IPCP, ACK, packet.id, packet.data);
+                self.check_ipcp_open(now);
             }
             ACK if packet.id == self.ipcp.id && !self.ipcp.acked => {
                 self.ipcp.acked = true;
                 self.asking.again_at = None;
-                self.ipcp_may_be_open(now);
+                self.check_ipcp_open(now);
             }
             NAK | REJECT if packet.id == self.ipcp.id && !self.ipcp.acked => {
                 for answer in parse_options(packet.data).unwrap_or_default() {
@@ -542,13 +542,13 @@ impl Client {
                         *own = answer;
                     }
                 }
-                self.ask_ipcp(now);
+                self.send_ipcp_request(now);
             }
             _ => {}
         }
     }
 
-    fn ipcp_may_be_open(&mut self, now: Duration) {
+    fn check_ipcp_open(&mut self, now: Duration) {
         if self.ipcp.is_open() && !self.is_up() {
             self.ups += 1;
             self.events.push(Event::Up(self.address()));

@@ -7,5 +7,5 @@ mod mppe_client;
 pub mod mschap;
 pub mod packet;
 
-pub use client::{Client, Event, Fall};
+pub use client::{Client, DownReason, Event};
 pub use mppe_client::PACKETS_PER_PING;

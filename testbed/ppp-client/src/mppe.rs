@@ -14,7 +14,7 @@ use super::packet::{self, Frame, Packet};
 const OPTION: [u8; 6] = [18, 6, 1, 0, 0, 0x40];
 const REQUEST_ID: u8 = 1;
 
-const COUNTS: u64 = 4_096;
+const COHERENCY_COUNT_MODULUS: u64 = 4_096;
 
 /// MPPE keys of both directions and the state of CCP, which the server initiates.
 #[derive(Debug)]
@@ -121,7 +121,7 @@ impl Mppe {
 
     /// Encrypts an IPv4 packet into a PPP frame.
     pub fn encrypt(&mut self, ipv4: &[u8]) -> Vec<u8> {
-        let header = 0x9000 | (self.send.packets % COUNTS) as u16;
+        let header = 0x9000 | (self.send.packets % COHERENCY_COUNT_MODULUS) as u16;
         let mut information = [&header.to_be_bytes(), &packet::PROTOCOL_IPV4.to_be_bytes(), ipv4].concat();
         self.send.step().apply_keystream(&mut information[2..]);
         packet::frame(packet::PROTOCOL_MPPE, &information)
@@ -135,10 +135,10 @@ impl Mppe {
             return Err(Fault::ClearText);
         };
         let count = u64::from(u16::from_be_bytes([high & 0xf, *low]));
-        let ahead = count.wrapping_sub(self.receive.packets) % COUNTS;
+        let ahead = count.wrapping_sub(self.receive.packets) % COHERENCY_COUNT_MODULUS;
         let digest = *sha(encrypted).first_chunk().expect("16 bytes");
-        if ahead >= COUNTS / 2 {
-            let number = (self.receive.packets + ahead).wrapping_sub(COUNTS);
+        if ahead >= COHERENCY_COUNT_MODULUS / 2 {
+            let number = (self.receive.packets + ahead).wrapping_sub(COHERENCY_COUNT_MODULUS);
             let is_reused = self.seen.get(&number).is_some_and(|seen| *seen != digest);
             return if is_reused {
                 Err(Fault::KeyReused)
@@ -148,7 +148,7 @@ impl Mppe {
         }
         (0..ahead).for_each(|_| drop(self.receive.step()));
         self.seen.insert(self.receive.packets, digest);
-        if self.seen.len() as u64 > COUNTS / 2 {
+        if self.seen.len() as u64 > COHERENCY_COUNT_MODULUS / 2 {
             self.seen.pop_first();
         }
         let mut clear = encrypted.to_vec();

@@ -13,7 +13,7 @@ pub const PACKETS_PER_PING: usize = 40;
 
 /// MS-CHAPv2 and MPPE state of a client.
 #[derive(Debug)]
-pub(super) struct Encrypted {
+pub(super) struct MppeClient {
     pub(super) mppe: Mppe,
     /// The CHAP Response's identifier, and the proof that the server's Success must begin with.
     pub(super) id: u8,
@@ -25,7 +25,7 @@ pub(super) struct Encrypted {
     pub(super) received: u64,
 }
 
-impl Encrypted {
+impl MppeClient {
     /// Answers a Challenge. Also returns the data of the Response.
     pub(super) fn respond(id: u8, challenge: &[u8], name: &[u8], magic: u32) -> Option<(Self, Vec<u8>)> {
         let own = u128::from(magic).to_be_bytes();

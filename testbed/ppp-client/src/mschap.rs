@@ -57,7 +57,7 @@ fn encrypt(secret: &[u8], clear: [u8; 8]) -> [u8; 24] {
     padded[..16].copy_from_slice(secret);
     let mut result = [0; 24];
     for (key, block) in padded.chunks(7).zip(result.chunks_mut(8)) {
-        let key = spread(key.try_into().expect("chunks of seven"));
+        let key = expand_des_key(key.try_into().expect("chunks of seven"));
         let mut octets = clear.into();
         Des::new(&key.into()).encrypt_block(&mut octets);
         block.copy_from_slice(&octets);
@@ -66,7 +66,7 @@ fn encrypt(secret: &[u8], clear: [u8; 8]) -> [u8; 24] {
 }
 
 /// Spreads 56 key bits over eight octets; the lowest bit of each is parity, which DES ignores.
-fn spread(key: [u8; 7]) -> [u8; 8] {
+fn expand_des_key(key: [u8; 7]) -> [u8; 8] {
     let bits = key
         .iter()
         .fold(0_u64, |bits, &octet| bits << 8 | u64::from(octet));
@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rfc_2759_section_9_2() {
+    fn response_matches_the_rfc_2759_test_vector() {
         let challenge = *b"\x5B\x5D\x7C\x7D\x7B\x3F\x2F\x3E\x3C\x2C\x60\x21\x32\x26\x26\x28";
         let peer = *b"\x21\x40\x23\x24\x25\x5E\x26\x2A\x28\x29\x5F\x2B\x3A\x33\x7C\x7E";
         let answer = answer(&challenge, &peer, b"DOMAIN\\User", "clientPass");

@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn frames_come_with_and_without_compression() {
+    fn frames_parse_with_and_without_header_compression() {
         let ipv4 = |information| {
             Some(Frame {
                 protocol: PROTOCOL_IPV4,

@@ -4,14 +4,14 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use holdfast_lab::cluster::{self, Bed};
+use holdfast_lab::cluster::{self, ChaosLab};
 use holdfast_lab::daemon::Memory;
 use holdfast_lab::load_generator::{Plan, Simulator};
 use serde::Serialize;
 
-use super::session_memory::{CHECK_TIMEOUT, FEW, grow};
+use super::session_memory::{BASELINE_SESSIONS, CHECK_TIMEOUT, dial_up_to};
 use super::setup::{self, SetupResult};
-use super::{Setting, open_tunnels, release};
+use super::{BenchParams, hang_up_all, open_tunnels};
 use crate::chaos;
 
 const NODES: u8 = 3;
@@ -59,7 +59,7 @@ impl fmt::Display for ClusterResult {
         for (node, memory) in &self.memory {
             write!(
                 f,
-                "\n  node {node}: {:.1} MiB (PSS) at {FEW} sessions, {:.1} MiB at {} sessions; \
+                "\n  node {node}: {:.1} MiB (PSS) at {BASELINE_SESSIONS} sessions, {:.1} MiB at {} sessions; \
                  {:.0} bytes per session",
                 mebibytes(memory.few),
                 mebibytes(memory.all),
@@ -72,9 +72,9 @@ impl fmt::Display for ClusterResult {
 }
 
 /// Sets up `setting.sessions` sessions at full speed, then holds `all` sessions and measures memory.
-pub fn cluster(setting: &Setting, all: u32) -> Result<ClusterResult, Box<dyn std::error::Error>> {
+pub fn cluster(setting: &BenchParams, all: u32) -> Result<ClusterResult, Box<dyn std::error::Error>> {
     chaos::prepare()?;
-    let bed = Bed::build(&cluster::Settings {
+    let bed = ChaosLab::build(&cluster::Settings {
         program: setting.program.clone(),
         nodes: NODES,
         bfd_ms: BFD_MS,
@@ -88,10 +88,10 @@ pub fn cluster(setting: &Setting, all: u32) -> Result<ClusterResult, Box<dyn std
     let mut simulator = Simulator::spawn_by(bed.lac.command(&setting.testbed), &plan)?;
     open_tunnels(&mut simulator, setting.tunnels)?;
     let setup = setup::measure(&mut simulator, setting)?;
-    release(&mut simulator)?;
-    grow(&mut simulator, setting, FEW.min(all))?;
+    hang_up_all(&mut simulator)?;
+    dial_up_to(&mut simulator, setting, BASELINE_SESSIONS.min(all))?;
     let few = memory(&bed)?;
-    grow(&mut simulator, setting, all)?;
+    dial_up_to(&mut simulator, setting, all)?;
     let held = memory(&bed)?;
     let before = simulator.report()?;
     let checked = simulator.check(CHECK_TIMEOUT)?;
@@ -101,7 +101,7 @@ pub fn cluster(setting: &Setting, all: u32) -> Result<ClusterResult, Box<dyn std
         let memory = NodeMemory {
             few: at_few,
             all: at_all,
-            bytes_per_session: growth / f64::from(all.saturating_sub(FEW).max(1)),
+            bytes_per_session: growth / f64::from(all.saturating_sub(BASELINE_SESSIONS).max(1)),
         };
         (node, memory)
     };
@@ -116,7 +116,7 @@ pub fn cluster(setting: &Setting, all: u32) -> Result<ClusterResult, Box<dyn std
 }
 
 /// Returns the memory use of each running node.
-fn memory(bed: &Bed) -> std::io::Result<BTreeMap<u8, Memory>> {
+fn memory(bed: &ChaosLab) -> std::io::Result<BTreeMap<u8, Memory>> {
     let pids = bed.nodes.iter().filter_map(|(id, node)| Some((*id, node.pid()?)));
     pids.map(|(id, pid)| Ok((id, Memory::of(pid)?))).collect()
 }

@@ -10,13 +10,13 @@ use std::{io, thread};
 use holdfast_host::port::unused_port;
 use holdfast_lab::load_generator::{Plan, Simulator};
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
-use holdfast_monitoring::history::{Disk, Record};
+use holdfast_monitoring::history::{HistoryFiles, Record};
 use holdfast_web::credentials;
 use serde::Serialize;
 
 use super::forwarding::cpu;
-use super::session_memory::grow;
-use super::{LACS, Setting, open_tunnels, release};
+use super::session_memory::dial_up_to;
+use super::{BenchParams, LACS, hang_up_all, open_tunnels};
 use crate::restart::Error;
 
 const PAGES: [(&str, &str); 12] = [
@@ -86,7 +86,7 @@ impl fmt::Display for ConsoleResult {
     }
 }
 
-pub fn console(setting: &Setting, sessions: u32) -> Result<ConsoleResult, Error> {
+pub fn console(setting: &BenchParams, sessions: u32) -> Result<ConsoleResult, Error> {
     let (port, token) = (unused_port()?, credentials::new_token());
     let (node, mut simulator) = start(setting, sessions, port, &token)?;
     let agent = ureq::Agent::from(ureq::Agent::config_builder().proxy(None).max_redirects(0).build());
@@ -100,7 +100,7 @@ pub fn console(setting: &Setting, sessions: u32) -> Result<ConsoleResult, Error>
             .map_err(io::Error::other)
     };
     let cpu_percent = |work: &dyn Fn()| {
-        let ran = || cpu::ran(node.daemon.pid().unwrap_or_default()).map_err(io::Error::other);
+        let ran = || cpu::process_cpu_time(node.daemon.pid().unwrap_or_default()).map_err(io::Error::other);
         let (before, begun) = (ran()?, Instant::now());
         work();
         io::Result::Ok(100.0 * (ran()? - before).as_secs_f64() / begun.elapsed().as_secs_f64())
@@ -108,7 +108,7 @@ pub fn console(setting: &Setting, sessions: u32) -> Result<ConsoleResult, Error>
     let quiet = cpu_percent(&|| thread::sleep(WARM_UP))?;
     let pages = PAGES
         .iter()
-        .map(|(page, path)| time(page, || get(path)))
+        .map(|(page, path)| time_page(page, || get(path)))
         .collect::<io::Result<_>>()?;
     let (answered, until) = (AtomicU64::new(0), Instant::now() + FLOOD);
     let flood = || {
@@ -130,7 +130,7 @@ pub fn console(setting: &Setting, sessions: u32) -> Result<ConsoleResult, Error>
 }
 
 fn start(
-    setting: &Setting,
+    setting: &BenchParams,
     sessions: u32,
     port: u16,
     token: &str,
@@ -150,7 +150,7 @@ fn start(
         ..Settings::default()
     };
     let mut node = NodeUnderTest::with(&setting.program, &settings)?;
-    write_history(&node.data_folder().join("history"), sessions)?;
+    write_history(&node.data_dir().join("history"), sessions)?;
     node.daemon.start()?;
     let plan = Plan {
         target: node.daemon.address(),
@@ -163,9 +163,9 @@ fn start(
     };
     let mut simulator = Simulator::spawn(&setting.testbed, &plan)?;
     open_tunnels(&mut simulator, setting.tunnels)?;
-    grow(&mut simulator, setting, sessions)?;
-    release(&mut simulator)?;
-    grow(&mut simulator, setting, sessions)?;
+    dial_up_to(&mut simulator, setting, sessions)?;
+    hang_up_all(&mut simulator)?;
+    dial_up_to(&mut simulator, setting, sessions)?;
     Ok((node, simulator))
 }
 
@@ -173,7 +173,7 @@ fn write_history(folder: &Path, subscribers: u32) -> io::Result<()> {
     let now = SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .map_err(io::Error::other)?;
-    let mut disk = Disk::open(folder)?;
+    let mut disk = HistoryFiles::open(folder)?;
     for age in (1..=PAST_CALLS).rev() {
         let start_ms = now.as_millis() as u64 - age * PAST_CALL_MS;
         let call = |number: u32| Record {
@@ -201,7 +201,7 @@ fn write_history(folder: &Path, subscribers: u32) -> io::Result<()> {
     Ok(())
 }
 
-fn time(page: &'static str, get: impl Fn() -> io::Result<Vec<u8>>) -> io::Result<PageTime> {
+fn time_page(page: &'static str, get: impl Fn() -> io::Result<Vec<u8>>) -> io::Result<PageTime> {
     let mut times = Vec::new();
     for _ in 0..ROUNDS {
         let begun = Instant::now();

@@ -38,10 +38,10 @@ mod udp;
 
 pub use aggregate::aggregate;
 pub use anchored::anchored;
-pub use cases::quick_cells;
+pub use cases::quick_case_names;
 pub use ethernet::ethernet;
-pub use fast_path::BY_KERNEL;
+pub use fast_path::FAST_PATH_SHARE;
 pub use mix::isp_mix;
-pub use options::PathOptions;
-pub use server::Kind;
+pub use options::ForwardingOptions;
+pub use server::ServerKind;
 pub use shaping::shaping;

@@ -18,7 +18,7 @@ use holdfast_lab::node_api;
 use holdfast_lab::node_config::{NodeUnderTest, Settings, USER};
 use serde::Serialize;
 
-use super::Setting;
+use super::BenchParams;
 use crate::restart::Error;
 
 const SESSIONS_PER_TUNNEL: u32 = 5;
@@ -27,31 +27,31 @@ const TUNNELS_PER_LAC: u32 = 20;
 /// Processes that the LACs are spread over.
 const SIMULATORS: u32 = 4;
 /// Sessions that are up before the mass reconnect. 1 % of them ping at the fast interval.
-const OLD_SESSIONS: u32 = 1_000;
-const OLD_TUNNELS: u32 = 50;
-const OLD_LACS: u16 = 10;
+const EXISTING_SESSIONS: u32 = 1_000;
+const EXISTING_TUNNELS: u32 = 50;
+const EXISTING_LACS: u16 = 10;
 const SLOW_PING_MS: u64 = 1_000;
 const FAST_PING: Duration = Duration::from_millis(10);
 /// How long the existing sessions are up before the mass reconnect.
-const REST: Duration = Duration::from_secs(2);
+const SETTLE_TIME: Duration = Duration::from_secs(2);
 /// Timeout for all sessions to come up.
-const PATIENCE: Duration = Duration::from_secs(300);
+const SETUP_TIMEOUT: Duration = Duration::from_secs(300);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often the simulators are polled for progress.
-const POLL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Results with a tenth of the sessions and with all sessions.
 #[derive(Clone, Debug, Serialize)]
 pub struct OutageResult {
-    pub tenth: Wave,
-    pub all: Wave,
+    pub tenth: ReconnectResult,
+    pub all: ReconnectResult,
     /// Setup rate of `all` divided by that of `tenth`.
     pub rate_ratio: f64,
 }
 
 /// Result of one mass reconnect.
 #[derive(Clone, Debug, Serialize)]
-pub struct Wave {
+pub struct ReconnectResult {
     pub sessions: u32,
     pub tunnels: u32,
     /// Each LAC has its own address.
@@ -71,12 +71,12 @@ pub struct Wave {
     pub retransmitted: u64,
     /// The node's non-zero counters of drops, rejections, retransmissions and reached limits.
     pub troubles: BTreeMap<String, u64>,
-    pub old: Old,
+    pub old: ExistingSessions,
 }
 
 /// Results for the sessions that were up before the mass reconnect.
 #[derive(Clone, Debug, Serialize)]
-pub struct Old {
+pub struct ExistingSessions {
     pub sessions: u32,
     pub lost: u64,
     pub renegotiated: u64,
@@ -90,13 +90,13 @@ pub struct Old {
     pub longest_fast_gap_ms: f64,
 }
 
-impl Old {
+impl ExistingSessions {
     fn is_undisturbed(&self) -> bool {
         self.lost == 0 && self.renegotiated == 0 && self.silent == 0 && self.control_channels_stuck == 0
     }
 }
 
-impl Wave {
+impl ReconnectResult {
     fn is_complete(&self) -> bool {
         let all_up = self.sessions_open == u64::from(self.sessions) && self.sessions_silent == 0;
         all_up && self.sessions_failed == 0 && self.old.is_undisturbed()
@@ -110,7 +110,7 @@ impl OutageResult {
     }
 }
 
-impl fmt::Display for Wave {
+impl fmt::Display for ReconnectResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
             f,
@@ -169,13 +169,13 @@ impl fmt::Display for OutageResult {
 
 /// Reconnects a tenth of `sessions` and then all of them, each time on a new node. `lacs` is the number of
 /// LACs in the full run; by default it follows from the number of tunnels.
-pub fn outage(setting: &Setting, sessions: u32, lacs: Option<u32>) -> Result<OutageResult, Error> {
-    let tenth = wave(
+pub fn outage(setting: &BenchParams, sessions: u32, lacs: Option<u32>) -> Result<OutageResult, Error> {
+    let tenth = measure_reconnect(
         setting,
         (sessions / 10).max(1),
         lacs.map(|lacs| lacs.div_ceil(10)),
     )?;
-    let all = wave(setting, sessions, lacs)?;
+    let all = measure_reconnect(setting, sessions, lacs)?;
     let rate_ratio = all.sessions_per_second / tenth.sessions_per_second.max(f64::MIN_POSITIVE);
     Ok(OutageResult {
         tenth,
@@ -184,15 +184,19 @@ pub fn outage(setting: &Setting, sessions: u32, lacs: Option<u32>) -> Result<Out
     })
 }
 
-fn wave(setting: &Setting, sessions: u32, lacs: Option<u32>) -> Result<Wave, Error> {
+fn measure_reconnect(
+    setting: &BenchParams,
+    sessions: u32,
+    lacs: Option<u32>,
+) -> Result<ReconnectResult, Error> {
     let tunnels = sessions.div_ceil(SESSIONS_PER_TUNNEL);
     let lacs = lacs.unwrap_or_else(|| tunnels.div_ceil(TUNNELS_PER_LAC)).max(1);
     let mut node = NodeUnderTest::with(&setting.program, &Settings::with_default_admission())?;
     node.daemon.start()?;
-    let mut old = dial_old(setting, &node)?;
+    let mut old = dial_existing(setting, &node)?;
     let mut simulators = simulators(setting, &node, sessions, tunnels, lacs)?;
-    sleep(REST);
-    old.ask(&Command::Mark)?;
+    sleep(SETTLE_TIME);
+    old.request(&Command::Mark)?;
     for simulator in &mut simulators {
         // Each simulator dials only the sessions in its own plan.
         simulator.dial(sessions, None)?;
@@ -202,13 +206,13 @@ fn wave(setting: &Setting, sessions: u32, lacs: Option<u32>) -> Result<Wave, Err
     for simulator in &mut simulators {
         silent += simulator.check(CHECK_TIMEOUT)?.sessions_silent();
     }
-    let old = look_at_old(&mut old)?;
-    let troubles = troubles(&node)?;
+    let old = check_existing(&mut old)?;
+    let troubles = error_counters(&node)?;
     let longest = |figure: fn(&Report) -> f64| reports.iter().map(figure).fold(0.0, f64::max);
     let sum = |figure: fn(&Report) -> u64| reports.iter().map(figure).sum();
     let seconds = longest(|report| report.bring_up_ms) / 1000.0;
     let open = sum(|report| report.sessions_open);
-    Ok(Wave {
+    Ok(ReconnectResult {
         sessions,
         tunnels,
         lacs,
@@ -227,35 +231,35 @@ fn wave(setting: &Setting, sessions: u32, lacs: Option<u32>) -> Result<Wave, Err
 }
 
 /// Starts the sessions that are up and pinging before the mass reconnect.
-fn dial_old(setting: &Setting, node: &NodeUnderTest) -> Result<Simulator, Error> {
+fn dial_existing(setting: &BenchParams, node: &NodeUnderTest) -> Result<Simulator, Error> {
     let plan = Plan {
-        lacs: OLD_LACS,
+        lacs: EXISTING_LACS,
         source: Ipv4Addr::new(127, 8, 0, 1).into(),
-        tunnels: OLD_TUNNELS,
-        sessions: OLD_SESSIONS,
+        tunnels: EXISTING_TUNNELS,
+        sessions: EXISTING_SESSIONS,
         ..plan(node)
     };
     let mut old = Simulator::spawn(Path::new(&setting.testbed), &plan)?;
-    old.dial(OLD_SESSIONS, None)?;
-    old.wait_until("the old sessions", PATIENCE, |report| {
-        report.sessions_open == u64::from(OLD_SESSIONS)
+    old.dial(EXISTING_SESSIONS, None)?;
+    old.wait_until("the old sessions", SETUP_TIMEOUT, |report| {
+        report.sessions_open == u64::from(EXISTING_SESSIONS)
     })?;
-    old.ask(&Command::Ping {
+    old.request(&Command::Ping {
         interval_ms: SLOW_PING_MS,
         host: None,
-        fast_sessions: OLD_SESSIONS / 100,
+        fast_sessions: EXISTING_SESSIONS / 100,
         fast_interval_us: u64::try_from(FAST_PING.as_micros()).unwrap_or(u64::MAX),
     })?;
     Ok(old)
 }
 
-fn look_at_old(old: &mut Simulator) -> Result<Old, Error> {
+fn check_existing(old: &mut Simulator) -> Result<ExistingSessions, Error> {
     let report = old.report()?;
     let checked = old.check(CHECK_TIMEOUT)?;
     let since = report.since_mark.clone().unwrap_or_default();
     let longest = |gaps: &[f64]| gaps.iter().copied().fold(0.0, f64::max);
-    Ok(Old {
-        sessions: OLD_SESSIONS,
+    Ok(ExistingSessions {
+        sessions: EXISTING_SESSIONS,
         lost: report.sessions_lost,
         renegotiated: report.sessions_renegotiated,
         silent: checked.sessions_silent(),
@@ -279,7 +283,7 @@ fn plan(node: &NodeUnderTest) -> Plan {
 
 /// Starts the LACs in several processes. Each LAC has its own address.
 fn simulators(
-    setting: &Setting,
+    setting: &BenchParams,
     node: &NodeUnderTest,
     sessions: u32,
     tunnels: u32,
@@ -303,9 +307,9 @@ fn simulators(
 
 /// Waits until every call has come up or failed, and returns the simulators' reports.
 fn wait(simulators: &mut [Simulator]) -> Result<Vec<Report>, Error> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + SETUP_TIMEOUT;
     loop {
-        sleep(POLL);
+        sleep(POLL_INTERVAL);
         let reports = simulators
             .iter_mut()
             .map(Simulator::report)
@@ -327,7 +331,7 @@ fn failures(reports: &[Report]) -> BTreeMap<String, u64> {
 }
 
 /// Returns the node's non-zero counters of drops, rejections and reached limits.
-fn troubles(node: &NodeUnderTest) -> Result<BTreeMap<String, u64>, Error> {
+fn error_counters(node: &NodeUnderTest) -> Result<BTreeMap<String, u64>, Error> {
     let status = node_api::status(&node.socket()).map_err(std::io::Error::other)?;
-    Ok(node_api::troubles(&status))
+    Ok(node_api::error_counters(&status))
 }

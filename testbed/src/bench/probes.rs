@@ -9,8 +9,8 @@ use holdfast_management::api::{Reply, Request};
 use serde::Serialize;
 
 use super::forwarding::cpu;
-use super::session_memory::grow;
-use super::{Setting, open_tunnels, simulate};
+use super::session_memory::dial_up_to;
+use super::{BenchParams, open_tunnels, start_simulator};
 use crate::restart::Error;
 
 const OFF: &str = "[quality]\nprobe_interval = '0s'\nhours = 0\ndays = 0\n";
@@ -68,22 +68,22 @@ impl fmt::Display for ProbesResult {
     }
 }
 
-pub fn probes(setting: &Setting, sessions: u32) -> Result<ProbesResult, Error> {
+pub fn probes(setting: &BenchParams, sessions: u32) -> Result<ProbesResult, Error> {
     let settings = Settings {
         sections: OFF.to_owned(),
         ..Settings::default()
     };
     let mut node = NodeUnderTest::with(&setting.program, &settings)?;
     node.daemon.start()?;
-    let mut simulator = simulate(setting, &node, sessions)?;
+    let mut simulator = start_simulator(setting, &node, sessions)?;
     open_tunnels(&mut simulator, setting.tunnels)?;
-    grow(&mut simulator, setting, sessions)?;
+    dial_up_to(&mut simulator, setting, sessions)?;
     let off = measure(&node, TIME_OFF)?;
     node.reload(|text| text.replace(OFF, ON))
         .map_err(io::Error::other)?;
     std::thread::sleep(WARM_UP);
     let on = measure(&node, TIME_ON)?;
-    let lacs = node_api::ask(&node.socket(), Request::Lacs)
+    let lacs = node_api::send_request(&node.socket(), Request::Lacs)
         .map_err(io::Error::other)?
         .into_iter();
     let losses = Vec::from_iter(lacs.filter_map(|reply| {
@@ -93,7 +93,7 @@ pub fn probes(setting: &Setting, sessions: u32) -> Result<ProbesResult, Error> {
             None
         }
     }));
-    let parts = fs::read_dir(node.data_folder().join("quality"))?.flatten();
+    let parts = fs::read_dir(node.data_dir().join("quality"))?.flatten();
     Ok(ProbesResult {
         sessions,
         off,
@@ -106,21 +106,21 @@ pub fn probes(setting: &Setting, sessions: u32) -> Result<ProbesResult, Error> {
 }
 
 fn measure(node: &NodeUnderTest, time: Duration) -> Result<Phase, Error> {
-    let ran = || cpu::ran(node.daemon.pid().unwrap_or_default()).map_err(io::Error::other);
-    let (sent_before, ran_before, began, mut memory_bytes) = (sent(node)?, ran()?, Instant::now(), 0);
+    let ran = || cpu::process_cpu_time(node.daemon.pid().unwrap_or_default()).map_err(io::Error::other);
+    let (sent_before, ran_before, began, mut memory_bytes) = (probes_sent(node)?, ran()?, Instant::now(), 0);
     while began.elapsed() < time {
         std::thread::sleep(Duration::from_secs(1));
         memory_bytes = memory_bytes.max(node.daemon.memory()?.pss);
     }
     let (used, seconds) = (ran()?.saturating_sub(ran_before), began.elapsed().as_secs_f64());
     Ok(Phase {
-        probes_per_second: (sent(node)? - sent_before) as f64 / seconds,
+        probes_per_second: (probes_sent(node)? - sent_before) as f64 / seconds,
         cpu_percent: 100.0 * used.as_secs_f64() / seconds,
         memory_bytes,
     })
 }
 
-fn sent(node: &NodeUnderTest) -> io::Result<u64> {
+fn probes_sent(node: &NodeUnderTest) -> io::Result<u64> {
     let status = node_api::status(&node.socket()).map_err(io::Error::other)?;
     Ok(node_api::counter(&status, "shard_probes_total"))
 }

@@ -28,18 +28,18 @@ const PORTS: [u16; 2] = [1812, 1813];
 /// Acct-Status-Type (RFC 2866 §5.1).
 const START: u32 = 1;
 /// How often an idle thread checks the stop flag.
-const TICK: Duration = Duration::from_millis(50);
+const STOP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A running server; it ends when dropped.
 #[derive(Debug)]
 pub struct Radius {
-    shared: Arc<Shared>,
+    shared: Arc<ServerState>,
     threads: Vec<JoinHandle<()>>,
     ports: [u16; 2],
 }
 
 #[derive(Debug, Default)]
-struct Shared {
+struct ServerState {
     stop: AtomicBool,
     starts: AtomicUsize,
 }
@@ -64,11 +64,11 @@ impl Radius {
     }
 
     fn serve(sockets: [UdpSocket; 2], first: Option<Ipv4Addr>) -> Result<Self> {
-        let shared = Arc::new(Shared::default());
+        let shared = Arc::new(ServerState::default());
         let (mut threads, mut ports) = (Vec::new(), [0; 2]);
         for (socket, port) in sockets.into_iter().zip(&mut ports) {
             let prepared = socket
-                .set_read_timeout(Some(TICK))
+                .set_read_timeout(Some(STOP_POLL_INTERVAL))
                 .and_then(|()| socket.local_addr());
             *port = prepared.map_err(|source| Error::io("RADIUS", source))?.port();
             let shared = shared.clone();
@@ -104,7 +104,7 @@ impl Drop for Radius {
     }
 }
 
-fn answer_all(socket: &UdpSocket, first: Option<Ipv4Addr>, shared: &Shared) {
+fn answer_all(socket: &UdpSocket, first: Option<Ipv4Addr>, shared: &ServerState) {
     let mut buffer = [0; 4096];
     let mut next = first;
     let mut started = HashSet::new();
@@ -189,7 +189,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_access_request_gets_an_address_and_what_proves_who_answers() {
+    fn access_accept_has_an_address_and_valid_authenticators() {
         let mut request = vec![1, 7, 0, 20];
         request.extend_from_slice(&[0xab; 16]);
         let octets = answer(&request, Some(Ipv4Addr::new(100, 64, 0, 2))).expect("it is one");
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_request_gets_no_answer() {
+    fn packets_other_than_requests_get_no_reply() {
         assert_eq!(answer(&[2; 20], None), None);
         assert_eq!(answer(&[1; 19], None), None);
     }

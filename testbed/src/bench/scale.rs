@@ -11,12 +11,12 @@ use std::fmt;
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use holdfast_lab::cluster::{self, ANYCAST, Bed, Stage};
+use holdfast_lab::cluster::{self, ANYCAST, ChaosFixture, ChaosLab};
 use holdfast_lab::load_generator::{Command, Plan, Simulator, SinceMark};
 use holdfast_web::credentials;
 use serde::Serialize;
 
-use super::Setting;
+use super::BenchParams;
 use super::radius::{self, FIXED_BLOCKS, FIXED_USER, Radius};
 use crate::chaos;
 
@@ -30,29 +30,29 @@ const LACS: u16 = 100;
 const WEB_PORT: u16 = 9702;
 /// Session capacity that the nodes need in addition to the bulk sessions.
 const SPARE_SESSIONS: u32 = 1_000;
-const PATIENCE: Duration = Duration::from_secs(1_200);
+const STEP_TIMEOUT: Duration = Duration::from_secs(1_200);
 /// Longer than a LAC waits for an acknowledgement.
-const HELLO_PATIENCE: Duration = Duration::from_secs(40);
-const POLL: Duration = Duration::from_millis(100);
+const HELLO_TIMEOUT: Duration = Duration::from_secs(40);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Result of one run.
 #[derive(Debug, Default, Serialize)]
 pub struct ScaleResult {
     pub sessions: u32,
     pub tunnels: u32,
-    pub figures: Vec<Figure>,
+    pub figures: Vec<Measurement>,
     /// Failures that a slow machine does not excuse.
     pub violations: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
-pub struct Figure {
+pub struct Measurement {
     pub name: String,
     pub value: f64,
     pub unit: &'static str,
 }
 
-impl fmt::Display for Figure {
+impl fmt::Display for Measurement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let decimals = if self.value < 100.0 && self.value.fract() != 0.0 {
             2
@@ -83,7 +83,7 @@ impl fmt::Display for ScaleResult {
 struct Run {
     crowd: Simulator,
     _radius: Vec<Radius>,
-    stage: Stage,
+    stage: ChaosFixture,
     token: String,
     result: ScaleResult,
 }
@@ -91,14 +91,14 @@ struct Run {
 impl Run {
     /// Starts the cluster and both simulators. `room` is the maximum number of simultaneous bulk sessions.
     fn start(
-        setting: &Setting,
+        setting: &BenchParams,
         (sessions, tunnels): (u32, u32),
         room: u32,
         has_blocks: bool,
     ) -> Result<Self> {
         chaos::prepare()?;
         let token = credentials::new_token();
-        let bed = Bed::build(&cluster::Settings {
+        let bed = ChaosLab::build(&cluster::Settings {
             program: setting.program.clone(),
             nodes: 3,
             // The routers share the overloaded cores, and a killed process withdraws its routes without BFD.
@@ -133,7 +133,7 @@ impl Run {
             sessions,
             ..bed.plan()
         };
-        let watched = cluster::Setting {
+        let watched = cluster::ScenarioParams {
             sessions: 60,
             tunnels: 20,
             seed: 1,
@@ -147,7 +147,7 @@ impl Run {
         Ok(Self {
             crowd: Simulator::spawn_by(crowd, &plan)?,
             _radius: servers,
-            stage: Stage::open(bed, watched, None)?,
+            stage: ChaosFixture::open(bed, watched, None)?,
             token,
             result: ScaleResult {
                 sessions,
@@ -158,8 +158,8 @@ impl Run {
     }
 
     /// Records a result, and prints it as progress because a run takes minutes.
-    fn note(&mut self, name: impl Into<String>, value: f64, unit: &'static str) {
-        let figure = Figure {
+    fn record(&mut self, name: impl Into<String>, value: f64, unit: &'static str) {
+        let figure = Measurement {
             name: name.into(),
             value,
             unit,
@@ -176,7 +176,7 @@ impl Run {
 
     /// Measures the small simulator's gaps for at least `time`. An unanswered HELLO is a violation.
     fn observe(&mut self, time: Duration) -> Result<SinceMark> {
-        let seen = self.stage.observe(time, HELLO_PATIENCE)?;
+        let seen = self.stage.observe(time, HELLO_TIMEOUT)?;
         let unanswered = seen.control_gaps_ms.iter().filter(|gap| gap.is_none()).count();
         self.expect_none(unanswered as u64, "watched tunnels did not answer a HELLO");
         Ok(seen)
@@ -190,7 +190,7 @@ impl Run {
 
     /// Stops the small simulator's pings, which use a third of a core.
     fn stop_pings(&mut self) -> Result<()> {
-        self.stage.simulator.ask(&Command::Ping {
+        self.stage.simulator.request(&Command::Ping {
             interval_ms: 0,
             host: None,
             fast_sessions: 0,
@@ -200,7 +200,7 @@ impl Run {
     }
 
     /// Starts a killed node, and measures the time until the router uses it.
-    fn bring_back(&mut self, id: u8, event: &str) -> Result<()> {
+    fn restart_node(&mut self, id: u8, event: &str) -> Result<()> {
         // Take the session count from the simulators, to also find sessions that ended without their LAC
         // noticing.
         let open = self.crowd.report()?.sessions_open + self.stage.simulator.report()?.sessions_open;
@@ -213,17 +213,17 @@ impl Run {
             .nodes_for(&ANYCAST.to_string())?
             .contains(&id)
         {
-            if begun.elapsed() > PATIENCE {
+            if begun.elapsed() > STEP_TIMEOUT {
                 return Err(format!("node {id} was not announced again").into());
             }
-            std::thread::sleep(POLL);
+            std::thread::sleep(POLL_INTERVAL);
         }
-        self.note(
+        self.record(
             format!("{event}: from its restart to its announcement"),
             begun.elapsed().as_secs_f64(),
             "s",
         );
-        let fast = &self.stage.bed.node(id)?.ask(&["status"])?["fast_path"];
+        let fast = &self.stage.bed.node(id)?.run_cli(&["status"])?["fast_path"];
         let on_it = fast["sessions"]
             .as_u64()
             .filter(|_| fast["on"] == true)
@@ -232,7 +232,7 @@ impl Run {
             open.saturating_sub(on_it),
             "sessions were not on the fast path of an announced node",
         );
-        Ok(self.stage.agree()?)
+        Ok(self.stage.wait_settled()?)
     }
 
     fn finish(mut self) -> Result<ScaleResult> {

@@ -9,18 +9,18 @@ use holdfast_lab::load_generator::Simulator;
 use holdfast_lab::node_config::NodeUnderTest;
 use serde::Serialize;
 
-use super::forwarding::cpu::Used;
+use super::forwarding::cpu::CpuTime;
 use super::setup::{self, SetupResult};
-use super::{Setting, open_tunnels, release, start};
+use super::{BenchParams, hang_up_all, open_tunnels, start};
 use crate::restart::Error;
 
 /// Number of sessions at the first memory measurement.
-pub(super) const FEW: u32 = 10_000;
+pub(super) const BASELINE_SESSIONS: u32 = 10_000;
 /// Timeout for all sessions to come up.
-const PATIENCE: Duration = Duration::from_secs(600);
+const SETUP_TIMEOUT: Duration = Duration::from_secs(600);
 pub(super) const CHECK_TIMEOUT: Duration = Duration::from_secs(60);
 /// Wait before measuring memory, so that log compaction and the allocator settle.
-const REST: Duration = Duration::from_secs(10);
+const SETTLE_TIME: Duration = Duration::from_secs(10);
 /// Number of comparisons between the used node and a new node. One is not enough: on a shared machine, the
 /// setup rate of the same node varies by 20 % between runs.
 const ROUNDS: usize = 6;
@@ -158,22 +158,22 @@ impl fmt::Display for HoldResult {
 }
 
 /// Holds `sessions` sessions for `time`, releases them, and compares the node with a fresh one.
-pub fn hold(setting: &Setting, sessions: u32, time: Duration) -> Result<HoldResult, Error> {
-    let few = FEW.min(sessions);
+pub fn hold(setting: &BenchParams, sessions: u32, time: Duration) -> Result<HoldResult, Error> {
+    let few = BASELINE_SESSIONS.min(sessions);
     let (node, mut simulator) = start(setting, sessions.max(setting.sessions))?;
     open_tunnels(&mut simulator, setting.tunnels)?;
-    grow(&mut simulator, setting, few)?;
+    dial_up_to(&mut simulator, setting, few)?;
     let memory_at_few = node.daemon.memory()?;
-    grow(&mut simulator, setting, sessions)?;
+    dial_up_to(&mut simulator, setting, sessions)?;
     let memory_at_all = node.daemon.memory()?;
-    let used = used(&node)?;
+    let used = node_cpu_seconds(&node)?;
     std::thread::sleep(time);
-    let cpu_seconds = self::used(&node)? - used;
+    let cpu_seconds = self::node_cpu_seconds(&node)? - used;
     let checked = simulator.check(CHECK_TIMEOUT)?;
     let report = simulator.report()?;
 
-    release(&mut simulator)?;
-    std::thread::sleep(REST);
+    hang_up_all(&mut simulator)?;
+    std::thread::sleep(SETTLE_TIME);
     let memory_after_release = node.daemon.memory()?;
     // Replace the used simulator too, so that only the nodes differ in the comparison.
     drop(simulator);
@@ -200,21 +200,21 @@ pub fn hold(setting: &Setting, sessions: u32, time: Duration) -> Result<HoldResu
 }
 
 /// Returns the node's CPU time in seconds.
-fn used(node: &NodeUnderTest) -> Result<f64, Error> {
+fn node_cpu_seconds(node: &NodeUnderTest) -> Result<f64, Error> {
     let pid = node.daemon.pid().unwrap_or_default();
-    let used = Used::now(pid).map_err(std::io::Error::other)?;
+    let used = CpuTime::now(pid).map_err(std::io::Error::other)?;
     Ok(used.user + used.system)
 }
 
 /// Measures the setup rate on `released` and on a new node, in alternating order.
-fn compare(setting: &Setting, released: &NodeUnderTest) -> Result<Vec<Round>, Error> {
+fn compare(setting: &BenchParams, released: &NodeUnderTest) -> Result<Vec<Round>, Error> {
     let round = |number: usize| {
         let early = if number.is_multiple_of(2) {
             None
         } else {
             Some(setup::setup(setting, false)?)
         };
-        let after_release = setup::of_node(setting, released)?;
+        let after_release = setup::measure_on_node(setting, released)?;
         let fresh = early.map_or_else(|| setup::setup(setting, false), Ok)?;
         Ok(Round { after_release, fresh })
     };
@@ -222,13 +222,13 @@ fn compare(setting: &Setting, released: &NodeUnderTest) -> Result<Vec<Round>, Er
 }
 
 /// Dials until `total` sessions are open, then waits for the node to settle.
-pub(super) fn grow(simulator: &mut Simulator, setting: &Setting, total: u32) -> Result<(), Error> {
+pub(super) fn dial_up_to(simulator: &mut Simulator, setting: &BenchParams, total: u32) -> Result<(), Error> {
     let open = simulator.report()?.sessions_open;
     let missing = total.saturating_sub(u32::try_from(open).unwrap_or(u32::MAX));
     simulator.dial(missing, Some(setting.concurrency))?;
-    simulator.wait_until("all sessions up", PATIENCE, |report| {
+    simulator.wait_until("all sessions up", SETUP_TIMEOUT, |report| {
         report.sessions_open == u64::from(total)
     })?;
-    std::thread::sleep(REST);
+    std::thread::sleep(SETTLE_TIME);
     Ok(())
 }

@@ -9,11 +9,11 @@ use holdfast_lab::node_config::{NodeUnderTest, Settings};
 use serde::Serialize;
 
 use super::radius::Radius;
-use super::{Setting, open_tunnels, release, simulate};
+use super::{BenchParams, hang_up_all, open_tunnels, start_simulator};
 use crate::restart::Error;
 
 /// Timeout for all sessions to come up.
-const PATIENCE: Duration = Duration::from_secs(180);
+const SETUP_TIMEOUT: Duration = Duration::from_secs(180);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Result of one setup measurement.
@@ -70,7 +70,7 @@ impl fmt::Display for SetupResult {
 }
 
 /// Measures the setup of `setting.sessions` sessions on a new node, optionally with RADIUS.
-pub fn setup(setting: &Setting, with_radius: bool) -> Result<SetupResult, Error> {
+pub fn setup(setting: &BenchParams, with_radius: bool) -> Result<SetupResult, Error> {
     let radius = if with_radius {
         Some(Radius::start().map_err(std::io::Error::other)?)
     } else {
@@ -82,24 +82,24 @@ pub fn setup(setting: &Setting, with_radius: bool) -> Result<SetupResult, Error>
     };
     let mut node = NodeUnderTest::with(&setting.program, &settings)?;
     node.daemon.start()?;
-    of_node(setting, &node)
+    measure_on_node(setting, &node)
 }
 
 /// Measures session setup on a running node with a new simulator, then ends the sessions.
-pub(super) fn of_node(setting: &Setting, node: &NodeUnderTest) -> Result<SetupResult, Error> {
-    let mut simulator = simulate(setting, node, setting.sessions.max(setting.tunnels))?;
+pub(super) fn measure_on_node(setting: &BenchParams, node: &NodeUnderTest) -> Result<SetupResult, Error> {
+    let mut simulator = start_simulator(setting, node, setting.sessions.max(setting.tunnels))?;
     open_tunnels(&mut simulator, setting.tunnels)?;
     let result = measure(&mut simulator, setting)?;
-    release(&mut simulator)?;
+    hang_up_all(&mut simulator)?;
     Ok(result)
 }
 
 /// Measures session setup with a simulator that has open tunnels and no calls.
-pub(super) fn measure(simulator: &mut Simulator, setting: &Setting) -> Result<SetupResult, Error> {
+pub(super) fn measure(simulator: &mut Simulator, setting: &BenchParams) -> Result<SetupResult, Error> {
     let before = simulator.report()?;
     simulator.dial(setting.sessions, Some(setting.concurrency))?;
     let all = u64::from(setting.sessions);
-    let report = simulator.wait_until("the end of the set-ups", PATIENCE, |report| {
+    let report = simulator.wait_until("the end of the set-ups", SETUP_TIMEOUT, |report| {
         is_over(report, &before, all)
     })?;
     let checked = simulator.check(CHECK_TIMEOUT)?;

@@ -16,7 +16,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::{ClientConfig, ClientConnection, DigitallySignedStruct, SignatureScheme, StreamOwned};
 
 /// How long the node may take to answer or close the connection.
-const PATIENCE: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An unauthorized TLS client.
 #[derive(Clone, Debug)]
@@ -25,7 +25,7 @@ pub struct Intruder {
 }
 
 impl Intruder {
-    pub fn naked() -> io::Result<Self> {
+    pub fn without_certificate() -> io::Result<Self> {
         let config = builder()?.with_no_client_auth();
         Ok(Self {
             config: Arc::new(config),
@@ -34,7 +34,7 @@ impl Intruder {
 
     /// Uses the certificate of a member of another cluster, from the directory that `holdfast cluster init`
     /// wrote.
-    pub fn foreign(folder: &Path, node: u8) -> io::Result<Self> {
+    pub fn with_foreign_certificate(folder: &Path, node: u8) -> io::Result<Self> {
         let file = |end: &str| folder.join(format!("node-{node}.{end}"));
         let certificate = CertificateDer::from_pem_file(file("pem")).map_err(io::Error::other)?;
         let key = PrivateKeyDer::from_pem_file(file("key")).map_err(io::Error::other)?;
@@ -47,9 +47,9 @@ impl Intruder {
     }
 
     /// Connects and sends data. Returns whether the node replied with application data.
-    pub fn enter(&self, node: SocketAddr) -> io::Result<bool> {
-        let socket = TcpStream::connect_timeout(&node, PATIENCE)?;
-        socket.set_read_timeout(Some(PATIENCE))?;
+    pub fn try_connect(&self, node: SocketAddr) -> io::Result<bool> {
+        let socket = TcpStream::connect_timeout(&node, RESPONSE_TIMEOUT)?;
+        socket.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
         let name = ServerName::from(node.ip());
         let connection = ClientConnection::new(self.config.clone(), name).map_err(io::Error::other)?;
         let mut stream = StreamOwned::new(connection, socket);
@@ -67,14 +67,14 @@ fn builder() -> io::Result<rustls::ConfigBuilder<ClientConfig, rustls::client::W
         .map_err(io::Error::other)?;
     Ok(builder
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Believer)))
+        .with_custom_certificate_verifier(Arc::new(AcceptAnyServer)))
 }
 
 /// Accepts every server certificate.
 #[derive(Debug)]
-struct Believer;
+struct AcceptAnyServer;
 
-impl ServerCertVerifier for Believer {
+impl ServerCertVerifier for AcceptAnyServer {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,

@@ -3,9 +3,9 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use holdfast_host::command::own_program;
+use holdfast_host::command::current_executable;
 use holdfast_lab::cluster::error::Result;
-use holdfast_lab::cluster::topology::{Bed, FIRST_LAC, LACS};
+use holdfast_lab::cluster::topology::{ChaosLab, FIRST_LAC, LACS};
 use holdfast_lab::load_generator::{Command, Plan, Simulator};
 
 const COUNT: u16 = 40;
@@ -16,21 +16,21 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(35);
 
 /// A batch of new LACs. Dropping it stops them without closing their tunnels.
 #[derive(Debug)]
-pub struct Newcomers {
+pub struct NewLacs {
     simulator: Simulator,
 }
 
 /// Results of a batch of new LACs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Noticed {
+pub struct NewLacReport {
     pub up: u64,
     /// Descriptions of the violations.
     pub wrong: Vec<String>,
 }
 
-impl Newcomers {
+impl NewLacs {
     /// Starts dialling, spread over a few seconds. `batch` numbers the batches within a scenario.
-    pub fn dial(bed: &Bed, batch: u8) -> Result<Self> {
+    pub fn dial(bed: &ChaosLab, batch: u8) -> Result<Self> {
         let first = u32::from(FIRST_LAC) + u32::from(LACS) + u32::from(batch) * u32::from(COUNT);
         let plan = Plan {
             lacs: COUNT,
@@ -40,13 +40,13 @@ impl Newcomers {
             host_name: format!("new{batch}-%"),
             ..bed.plan()
         };
-        let mut simulator = Simulator::spawn_by(bed.lac.command(own_program()), &plan)?;
+        let mut simulator = Simulator::spawn_by(bed.lac.command(current_executable()), &plan)?;
         simulator.dial_paced(COUNT.into(), RATE)?;
         Ok(Self { simulator })
     }
 
     /// Checks every tunnel and session, then closes the tunnels.
-    pub fn dismiss(mut self) -> Result<Noticed> {
+    pub fn check_and_close(mut self) -> Result<NewLacReport> {
         let checked = self.simulator.check(CHECK_TIMEOUT)?;
         let report = self.simulator.report()?;
         let counts = [
@@ -60,13 +60,13 @@ impl Newcomers {
             (checked.sessions_silent(), "sessions silent"),
         ];
         let wrong = counts.iter().filter(|(count, _)| *count > 0);
-        let noticed = Noticed {
+        let noticed = NewLacReport {
             up: report.sessions_open,
             wrong: wrong
                 .map(|(count, what)| format!("{count} {what} of LACs that had never dialled before"))
                 .collect(),
         };
-        self.simulator.ask(&Command::Close)?;
+        self.simulator.request(&Command::Close)?;
         Ok(noticed)
     }
 }

@@ -110,7 +110,8 @@ fn metrics_page() -> io::Result<String> {
 
 /// Returns the name and help text of a metric, if the arguments or the tuple at `open` describe one.
 ///
-/// The name comes first. The help text is a later element: a literal sentence, or a variable or constant that holds one.
+/// The name comes first. The help text is a later element: a literal sentence, or a variable or constant that
+/// holds one.
 fn metric_at(source: &str, open: usize) -> Option<(&str, String)> {
     let (name, rest) = source[open + 1..]
         .trim_start()

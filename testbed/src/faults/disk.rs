@@ -10,30 +10,30 @@ use holdfast_lab::load_generator::{Command, Plan, Simulator};
 use holdfast_lab::node_config::Settings;
 use holdfast_management::api::StatusReport;
 
-use super::Setting;
-use super::error::{Error, Outcome, ensure, ensure_says};
-use super::fixture::{PATIENCE, Site, ensure_undisturbed};
-use super::private_mount::{SmallDisk, privately};
+use super::FaultParams;
+use super::error::{Error, Outcome, ensure, ensure_contains};
+use super::fixture::{NodeFixture, REACTION_TIMEOUT, ensure_undisturbed};
+use super::private_mount::{SmallDisk, in_mount_namespace};
 
 const SESSIONS: u32 = 200;
 const TUNNELS: u32 = 10;
 /// Calls that are repeatedly set up and cleared to fill the log.
 const CHURN: u32 = 600;
 /// Enough for the log's first segment, its four spare segments and a little more.
-const SIZE: u32 = 90;
+const DISK_MIB: u32 = 90;
 /// How long the log may take to fill its segment.
 const FILL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Fills the disk under load, restarts the node on the full disk, and then frees space.
-pub fn full(setting: &Setting) -> Result<Outcome, Error> {
-    privately(|| {
-        let folder = cleanup::temporary_folder("holdfast-testbed-disk-")?;
-        let _disk = SmallDisk::mount(folder.path(), SIZE)?;
+pub fn full(setting: &FaultParams) -> Result<Outcome, Error> {
+    in_mount_namespace(|| {
+        let folder = cleanup::temporary_dir("holdfast-testbed-disk-")?;
+        let _disk = SmallDisk::mount(folder.path(), DISK_MIB)?;
         let settings = Settings {
             data_dir: Some(folder.path().join("data")),
             ..Settings::default()
         };
-        let mut site = Site::start(setting, &settings)?;
+        let mut site = NodeFixture::start(setting, &settings)?;
         let plan = site.plan(TUNNELS, SESSIONS + 20);
         let mut simulator = site.dial(&plan, SESSIONS)?;
         let ballast = folder.path().join("ballast");
@@ -42,14 +42,16 @@ pub fn full(setting: &Setting) -> Result<Outcome, Error> {
         ensure_undisturbed(&mut simulator, SESSIONS)?;
         let refusals = refused_calls(&mut simulator, 20)?;
         new_tunnel_refused(&mut site)?;
-        ensure_says(&site.printed()?, &["disk", "full", "new calls are refused"])?;
+        ensure_contains(&site.printed()?, &["disk", "full", "new calls are refused"])?;
 
         site.restart()?;
         ensure_undisturbed(&mut simulator, SESSIONS)?;
         fs::remove_file(&ballast)?;
-        site.wait("calls again after space was freed", |status| !warns(status))?;
+        site.wait("calls again after space was freed", |status| {
+            !reports_disk_full(status)
+        })?;
         simulator.dial(20, None)?;
-        simulator.wait_until("calls after space was freed", PATIENCE, |report| {
+        simulator.wait_until("calls after space was freed", REACTION_TIMEOUT, |report| {
             report.sessions_open == u64::from(SESSIONS + 20)
         })?;
         ensure_undisturbed(&mut simulator, SESSIONS + 20)?;
@@ -60,7 +62,7 @@ pub fn full(setting: &Setting) -> Result<Outcome, Error> {
 }
 
 /// Whether the log is using its reserve. Low disk space is a different warning.
-fn warns(status: &StatusReport) -> bool {
+fn reports_disk_full(status: &StatusReport) -> bool {
     let on_reserve = "is full: new calls are refused";
     status.warnings.iter().any(|warning| warning.contains(on_reserve))
 }
@@ -83,7 +85,7 @@ fn fill(ballast: &Path) -> Result<(), Error> {
 }
 
 /// Sets up and clears calls until the log needs its reserve.
-fn churn(site: &mut Site) -> Result<(), Error> {
+fn churn(site: &mut NodeFixture) -> Result<(), Error> {
     let plan = Plan {
         ping_interval_ms: 0,
         ..site.plan(TUNNELS, CHURN)
@@ -92,18 +94,18 @@ fn churn(site: &mut Site) -> Result<(), Error> {
     let deadline = Instant::now() + FILL_TIMEOUT;
     loop {
         simulator.dial(CHURN, Some(200))?;
-        simulator.wait_until("calls up or refused", PATIENCE, |report| {
+        simulator.wait_until("calls up or refused", REACTION_TIMEOUT, |report| {
             report.sessions_pending == 0
         })?;
-        if warns(&site.status()?) {
+        if reports_disk_full(&site.status()?) {
             return Ok(());
         }
-        simulator.ask(&Command::HangUp {
+        simulator.request(&Command::HangUp {
             from: 0,
             sessions: None,
             by: Default::default(),
         })?;
-        simulator.check(PATIENCE)?;
+        simulator.check(REACTION_TIMEOUT)?;
         ensure(Instant::now() < deadline, || {
             "the full disk is not noticed".into()
         })?;
@@ -114,42 +116,44 @@ fn churn(site: &mut Site) -> Result<(), Error> {
 fn refused_calls(simulator: &mut Simulator, calls: u32) -> Result<String, Error> {
     let before = simulator.report()?.sessions_failed;
     simulator.dial(calls, None)?;
-    let report = simulator.wait_until("the refusals", PATIENCE, |report| {
+    let report = simulator.wait_until("the refusals", REACTION_TIMEOUT, |report| {
         report.sessions_failed == before + u64::from(calls)
     })?;
     let reason = report.failures.keys().next().cloned().unwrap_or_default();
-    ensure_says(&reason, &["CDN 2/4", "disk full"])?;
+    ensure_contains(&reason, &["CDN 2/4", "disk full"])?;
     Ok(reason)
 }
 
 /// Checks that a new tunnel is refused with a StopCCN.
-fn new_tunnel_refused(site: &mut Site) -> Result<(), Error> {
+fn new_tunnel_refused(site: &mut NodeFixture) -> Result<(), Error> {
     let plan = site.plan(1, 1);
     let mut simulator = site.simulate(&plan)?;
     simulator.dial(1, None)?;
-    let report = simulator.wait_until("the refusal", PATIENCE, |report| report.sessions_failed == 1)?;
+    let report = simulator.wait_until("the refusal", REACTION_TIMEOUT, |report| {
+        report.sessions_failed == 1
+    })?;
     let reason = report.failures.keys().next().cloned().unwrap_or_default();
-    ensure_says(&reason, &["StopCCN", "disk full"])
+    ensure_contains(&reason, &["StopCCN", "disk full"])
 }
 
 /// The node must refuse to start on a read-only data directory, and restore its sessions once that is
 /// writable again.
-pub fn read_only(setting: &Setting) -> Result<Outcome, Error> {
-    privately(|| {
-        let folder = cleanup::temporary_folder("holdfast-testbed-disk-")?;
-        let disk = SmallDisk::mount(folder.path(), SIZE)?;
+pub fn read_only(setting: &FaultParams) -> Result<Outcome, Error> {
+    in_mount_namespace(|| {
+        let folder = cleanup::temporary_dir("holdfast-testbed-disk-")?;
+        let disk = SmallDisk::mount(folder.path(), DISK_MIB)?;
         let data = folder.path().join("data");
         let settings = Settings {
             data_dir: Some(data.clone()),
             ..Settings::default()
         };
-        let mut site = Site::start(setting, &settings)?;
+        let mut site = NodeFixture::start(setting, &settings)?;
         let plan = site.plan(TUNNELS, SESSIONS);
         let mut simulator = site.dial(&plan, SESSIONS)?;
         site.node().daemon.kill()?;
         disk.set_read_only(true)?;
-        let said = site.refused()?;
-        ensure_says(
+        let said = site.expect_start_failure()?;
+        ensure_contains(
             &said,
             &[
                 &data.display().to_string(),

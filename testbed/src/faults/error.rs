@@ -38,7 +38,7 @@ pub fn ensure(holds: bool, violation: impl FnOnce() -> String) -> Result<(), Err
 }
 
 /// Returns a violation unless `text` contains every string in `wanted`.
-pub fn ensure_says(text: &str, wanted: &[&str]) -> Result<(), Error> {
+pub fn ensure_contains(text: &str, wanted: &[&str]) -> Result<(), Error> {
     let missing: Vec<_> = wanted.iter().filter(|part| !text.contains(**part)).collect();
     ensure(missing.is_empty(), || {
         format!("nothing says {missing:?}; what was said:\n{text}")

@@ -8,7 +8,7 @@ use holdfast_lab::node_api;
 use holdfast_lab::node_config::{NodeUnderTest, Settings, USER};
 use holdfast_management::api::StatusReport;
 
-use super::Setting;
+use super::FaultParams;
 use super::error::{Error, ensure};
 
 /// How long the first sessions may take to come up.
@@ -16,20 +16,20 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for all tunnels and sessions to answer the liveness check.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long the node may take to react.
-pub const PATIENCE: Duration = Duration::from_secs(15);
-const POLL: Duration = Duration::from_millis(10);
+pub const REACTION_TIMEOUT: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A node under test, with methods to dial in and to query it.
 #[derive(Debug)]
-pub struct Site {
+pub struct NodeFixture {
     /// `None` only during `drop`.
     node: Option<NodeUnderTest>,
-    setting: Setting,
+    setting: FaultParams,
 }
 
-impl Site {
+impl NodeFixture {
     /// Writes the configuration; starts nothing yet.
-    pub fn new(setting: &Setting, settings: &Settings) -> Result<Self, Error> {
+    pub fn new(setting: &FaultParams, settings: &Settings) -> Result<Self, Error> {
         let node = NodeUnderTest::with(&setting.program, settings)?;
         Ok(Self {
             node: Some(node),
@@ -38,7 +38,7 @@ impl Site {
     }
 
     /// As [`Self::new`], and starts the node.
-    pub fn start(setting: &Setting, settings: &Settings) -> Result<Self, Error> {
+    pub fn start(setting: &FaultParams, settings: &Settings) -> Result<Self, Error> {
         let mut site = Self::new(setting, settings)?;
         site.node().daemon.start()?;
         Ok(site)
@@ -92,13 +92,13 @@ impl Site {
 
     /// Returns the node's status, waiting for the control socket if necessary.
     pub fn status(&self) -> Result<StatusReport, Error> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + REACTION_TIMEOUT;
         loop {
             match node_api::status(&self.socket()) {
                 Ok(status) => return Ok(status),
                 // The node binds its L2TP port before its control socket.
                 Err(error) if Instant::now() > deadline => return Err(error.into()),
-                Err(_) => std::thread::sleep(POLL),
+                Err(_) => std::thread::sleep(POLL_INTERVAL),
             }
         }
     }
@@ -110,16 +110,16 @@ impl Site {
 
     /// Waits until the node's status satisfies `done`.
     pub fn wait(&self, what: &str, done: impl Fn(&StatusReport) -> bool) -> Result<StatusReport, Error> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + REACTION_TIMEOUT;
         loop {
             let status = self.status()?;
             if done(&status) {
                 return Ok(status);
             }
             ensure(Instant::now() < deadline, || {
-                format!("not within {} s: {what}", PATIENCE.as_secs())
+                format!("not within {} s: {what}", REACTION_TIMEOUT.as_secs())
             })?;
-            std::thread::sleep(POLL);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
@@ -129,11 +129,11 @@ impl Site {
     }
 
     /// Starts a node that must exit with an error, and returns its output.
-    pub fn refused(&mut self) -> Result<String, Error> {
+    pub fn expect_start_failure(&mut self) -> Result<String, Error> {
         let before = self.printed().unwrap_or_default().len();
         let daemon = &mut self.node().daemon;
         daemon.spawn()?;
-        let Some(status) = daemon.wait_end(PATIENCE) else {
+        let Some(status) = daemon.wait_end(REACTION_TIMEOUT) else {
             daemon.kill()?;
             return Err(Error::Violation(
                 "the node started as if nothing were wrong".into(),
@@ -147,13 +147,13 @@ impl Site {
     }
 }
 
-impl Drop for Site {
+impl Drop for NodeFixture {
     fn drop(&mut self) {
         let kept = self
             .node
             .take()
             .filter(|_| self.setting.keep)
-            .map(NodeUnderTest::keep);
+            .map(NodeUnderTest::preserve_files);
         if let Some(Ok(folder)) = kept {
             println!("     data and log are kept in {}", folder.display());
         }

@@ -14,8 +14,8 @@ use holdfast_lab::node_config::Settings;
 use holdfast_protocol::TunnelId;
 
 use super::error::{Error, Outcome, ensure};
-use super::fixture::{PATIENCE, Site, ensure_undisturbed};
-use super::{Setting, datagrams};
+use super::fixture::{NodeFixture, REACTION_TIMEOUT, ensure_undisturbed};
+use super::{FaultParams, datagrams};
 
 const SESSIONS: u32 = 200;
 const TUNNELS: u32 = 10;
@@ -24,7 +24,7 @@ const CALLS: u32 = 50;
 /// SCCRQs per second, far above the node's limits.
 const RATE: u64 = 10_000;
 /// A LAC retransmits after 1, 2 and 4 s. It must be admitted by the second retransmission.
-const REPEATED_MAX: u64 = 2;
+const MAX_RETRANSMISSIONS: u64 = 2;
 /// How long the flood runs before the legitimate calls start.
 const FLOOD_TIME: Duration = Duration::from_millis(500);
 /// Slightly longer than the lifetime of a half-open tunnel.
@@ -88,8 +88,8 @@ impl Drop for Flood {
 }
 
 /// One source floods; another one opens new tunnels.
-pub fn one_source(setting: &Setting) -> Result<Outcome, Error> {
-    let mut site = Site::start(setting, &Settings::with_default_admission())?;
+pub fn one_source(setting: &FaultParams) -> Result<Outcome, Error> {
+    let mut site = NodeFixture::start(setting, &Settings::with_default_admission())?;
     let plan = site.plan(TUNNELS, SESSIONS + CALLS);
     let mut established = site.dial(&plan, SESSIONS)?;
     let flood = Flood::start(plan.target, [Ipv4Addr::new(127, 0, 0, 2)].into_iter())?;
@@ -100,7 +100,7 @@ pub fn one_source(setting: &Setting) -> Result<Outcome, Error> {
     };
     let mut newcomers = site.dial(&newcomer, CALLS)?;
     established.dial(CALLS, None)?;
-    established.wait_until("calls in old tunnels", PATIENCE, |report| {
+    established.wait_until("calls in old tunnels", REACTION_TIMEOUT, |report| {
         report.sessions_open == u64::from(SESSIONS + CALLS)
     })?;
     ensure_undisturbed(&mut established, SESSIONS + CALLS)?;
@@ -114,11 +114,11 @@ pub fn one_source(setting: &Setting) -> Result<Outcome, Error> {
 
 /// 100 sources flood, which reaches the global half-open limit. Calls must succeed on existing tunnels, and
 /// new tunnels once the half-open ones have expired.
-pub fn many_sources(setting: &Setting) -> Result<Outcome, Error> {
+pub fn many_sources(setting: &FaultParams) -> Result<Outcome, Error> {
     let mut settings = Settings::with_default_admission();
     // A busy machine opens tunnels so slowly that they would time out before the default cap is reached.
     settings.half_open.0 = 200;
-    let mut site = Site::start(setting, &settings)?;
+    let mut site = NodeFixture::start(setting, &settings)?;
     let plan = site.plan(TUNNELS, SESSIONS + CALLS);
     let mut established = site.dial(&plan, SESSIONS)?;
     let sources = (1..=100).map(|last| Ipv4Addr::new(127, 0, 2, last));
@@ -137,14 +137,16 @@ pub fn many_sources(setting: &Setting) -> Result<Outcome, Error> {
     let mut newcomers = site.simulate(&newcomer)?;
     newcomers.dial(CALLS, None)?;
     established.dial(CALLS, None)?;
-    established.wait_until("calls in old tunnels", PATIENCE, |report| {
+    established.wait_until("calls in old tunnels", REACTION_TIMEOUT, |report| {
         report.sessions_open == u64::from(SESSIONS + CALLS)
     })?;
     ensure_undisturbed(&mut established, SESSIONS + CALLS)?;
     let sent = flood.stop();
-    newcomers.wait_until("a new tunnel after the flood", HALF_OPEN + PATIENCE, |report| {
-        report.sessions_open == u64::from(CALLS)
-    })?;
+    newcomers.wait_until(
+        "a new tunnel after the flood",
+        HALF_OPEN + REACTION_TIMEOUT,
+        |report| report.sessions_open == u64::from(CALLS),
+    )?;
     ensure_undisturbed(&mut newcomers, CALLS)?;
     ensure_undisturbed(&mut established, SESSIONS + CALLS)?;
     let dropped = dropped(&site)?;
@@ -155,8 +157,8 @@ pub fn many_sources(setting: &Setting) -> Result<Outcome, Error> {
 }
 
 /// The flood spoofs the address of a LAC, which must still be able to open a tunnel.
-pub fn forged_lac(setting: &Setting) -> Result<Outcome, Error> {
-    let mut site = Site::start(setting, &Settings::with_default_admission())?;
+pub fn forged_lac(setting: &FaultParams) -> Result<Outcome, Error> {
+    let mut site = NodeFixture::start(setting, &Settings::with_default_admission())?;
     let lac = Plan {
         source: Ipv4Addr::new(127, 0, 0, 2).into(),
         ..site.plan(1, CALLS)
@@ -171,10 +173,10 @@ pub fn forged_lac(setting: &Setting) -> Result<Outcome, Error> {
     calls.dial(CALLS, None)?;
     let report = calls.wait_until(
         "the tunnel of the LAC whose address is forged",
-        PATIENCE,
+        REACTION_TIMEOUT,
         |report| report.sessions_open == u64::from(CALLS),
     )?;
-    ensure(report.retransmitted <= REPEATED_MAX, || {
+    ensure(report.retransmitted <= MAX_RETRANSMISSIONS, || {
         format!("the LAC had to repeat {} messages", report.retransmitted)
     })?;
     ensure_undisturbed(&mut calls, CALLS)?;
@@ -189,7 +191,7 @@ pub fn forged_lac(setting: &Setting) -> Result<Outcome, Error> {
 }
 
 /// Returns the number of SCCRQs that admission control dropped or queued.
-fn dropped(site: &Site) -> Result<u64, Error> {
+fn dropped(site: &NodeFixture) -> Result<u64, Error> {
     let status = site.status()?;
     let dropped = [
         "sccrq_rate_dropped_total",

@@ -12,19 +12,19 @@ use nix::sched::{CloneFlags, unshare};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::Setting;
-use super::error::{Error, Outcome, ensure, ensure_says};
-use super::fixture::{PATIENCE, Site};
+use super::FaultParams;
+use super::error::{Error, Outcome, ensure, ensure_contains};
+use super::fixture::{NodeFixture, REACTION_TIMEOUT};
 
 const ANYCAST: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 const DEVICE: &str = "holdfast0";
 /// The kernel routing table from which BIRD takes the routes to announce.
 const TABLE: &str = "1701";
 const ROUNDS: usize = 2;
-const POLL: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Freezes and resumes both processes twice, then restarts the daemon, then stops the watch process.
-pub fn with_its_parent(setting: &Setting) -> Result<Outcome, Error> {
+pub fn with_its_parent(setting: &FaultParams) -> Result<Outcome, Error> {
     if !nix::unistd::geteuid().is_root() {
         return Ok(Outcome::Skipped("a network of its own needs root"));
     }
@@ -33,13 +33,13 @@ pub fn with_its_parent(setting: &Setting) -> Result<Outcome, Error> {
         let thread = scope.spawn(|| {
             unshare(CloneFlags::CLONE_NEWNET).map_err(io::Error::from)?;
             ip("link set lo up")?;
-            play(setting)
+            run_in_namespace(setting)
         });
         thread.join().expect("a scenario does not panic")
     })
 }
 
-fn play(setting: &Setting) -> Result<Outcome, Error> {
+fn run_in_namespace(setting: &FaultParams) -> Result<Outcome, Error> {
     let settings = Settings {
         tun: "always",
         listen: Some((ANYCAST, 1701).into()),
@@ -47,8 +47,8 @@ fn play(setting: &Setting) -> Result<Outcome, Error> {
         sections: format!("[anycast]\naddresses = [\"{ANYCAST}\"]\n"),
         ..Settings::default()
     };
-    let mut site = Site::new(setting, &settings)?;
-    let folder = site.node().folder().to_owned();
+    let mut site = NodeFixture::new(setting, &settings)?;
+    let folder = site.node().directory().to_owned();
     let config = folder.join("holdfast.toml").display().to_string();
     let arguments = ["anycast", "watch", "--config", &config].map(str::to_owned);
     let mut watch = Daemon::new(
@@ -59,36 +59,36 @@ fn play(setting: &Setting) -> Result<Outcome, Error> {
     );
     watch.spawn()?;
     site.node().daemon.start()?;
-    until(&watch, "the node announces", announces)?;
-    until(&watch, "the watch hears the server", || {
-        says(&watch, "receiving heartbeats", 1)
+    wait_until(&watch, "the node announces", announces)?;
+    wait_until(&watch, "the watch hears the server", || {
+        has_logged(&watch, "receiving heartbeats", 1)
     })?;
     for round in 1..=ROUNDS {
         let processes = processes(&site.node().daemon)?;
         // The parent is stopped first, so that it cannot detect its child hanging.
         signal(&processes, Signal::SIGSTOP)?;
-        until(&watch, "the link of a frozen server is down", || {
+        wait_until(&watch, "the link of a frozen server is down", || {
             Ok(!is_up()? && !announces()?)
         })?;
         signal(&processes, Signal::SIGCONT)?;
-        until(&watch, "a server that goes on announces again", || {
-            Ok(is_up()? && announces()? && says(&watch, "heartbeats resumed", round)?)
+        wait_until(&watch, "a server that goes on announces again", || {
+            Ok(is_up()? && announces()? && has_logged(&watch, "heartbeats resumed", round)?)
         })?;
     }
     let [_, server] = processes(&site.node().daemon)?;
     signal(&[server], Signal::SIGKILL)?;
-    let gone = site.node().daemon.wait_gone(PATIENCE);
+    let gone = site.node().daemon.wait_gone(REACTION_TIMEOUT);
     ensure(gone, || "the parent process outlives its child".into())?;
     site.node().daemon.start()?;
-    until(&watch, "the watch hears the next server", || {
-        Ok(announces()? && says(&watch, "receiving heartbeats", 2)?)
+    wait_until(&watch, "the watch hears the next server", || {
+        Ok(announces()? && has_logged(&watch, "receiving heartbeats", 2)?)
     })?;
     let status = watch.terminate()?;
     ensure(status.success(), || {
         format!("the watch ended with {status} on SIGTERM")
     })?;
-    until(&watch, "a node without a watch announces", announces)?;
-    ensure_says(
+    wait_until(&watch, "a node without a watch announces", announces)?;
+    ensure_contains(
         &watch.printed()?,
         &["waiting for heartbeats", "silent for", DEVICE],
     )?;
@@ -128,21 +128,21 @@ fn is_up() -> Result<bool, Error> {
 }
 
 /// Whether the watch process has logged `words` at least `times` times.
-fn says(watch: &Daemon, words: &str, times: usize) -> Result<bool, Error> {
+fn has_logged(watch: &Daemon, words: &str, times: usize) -> Result<bool, Error> {
     Ok(watch.printed()?.matches(words).count() >= times)
 }
 
-fn until(watch: &Daemon, what: &str, done: impl Fn() -> Result<bool, Error>) -> Result<(), Error> {
-    let deadline = Instant::now() + PATIENCE;
+fn wait_until(watch: &Daemon, what: &str, done: impl Fn() -> Result<bool, Error>) -> Result<(), Error> {
+    let deadline = Instant::now() + REACTION_TIMEOUT;
     while !done()? {
         ensure(Instant::now() < deadline, || {
             format!(
                 "not within {} s: {what}; the watch said:\n{}",
-                PATIENCE.as_secs(),
+                REACTION_TIMEOUT.as_secs(),
                 watch.tail()
             )
         })?;
-        std::thread::sleep(POLL);
+        std::thread::sleep(POLL_INTERVAL);
     }
     Ok(())
 }

@@ -7,26 +7,26 @@ use std::path::{Path, PathBuf};
 use holdfast_lab::load_generator::Simulator;
 use holdfast_lab::node_config::Settings;
 
-use super::Setting;
-use super::error::{Error, Outcome, ensure, ensure_says};
-use super::fixture::{Site, ensure_undisturbed};
+use super::FaultParams;
+use super::error::{Error, Outcome, ensure, ensure_contains};
+use super::fixture::{NodeFixture, ensure_undisturbed};
 
 const SESSIONS: u32 = 200;
 const TUNNELS: u32 = 10;
 /// Offset of the first frame in a segment.
-const FRAMES: u64 = 4096;
+const FRAMES_OFFSET: u64 = 4096;
 /// Offset of the format version in a segment.
-const VERSION: u64 = 8;
+const VERSION_OFFSET: u64 = 8;
 
 /// Sets up sessions and kills the node. Also returns its last log segment and the bytes used in it.
-fn killed(setting: &Setting) -> Result<(Site, Simulator, PathBuf, u64), Error> {
-    let mut site = Site::start(setting, &Settings::default())?;
+fn killed_node(setting: &FaultParams) -> Result<(NodeFixture, Simulator, PathBuf, u64), Error> {
+    let mut site = NodeFixture::start(setting, &Settings::default())?;
     let plan = site.plan(TUNNELS, SESSIONS);
     let simulator = site.dial(&plan, SESSIONS)?;
     site.node().daemon.kill()?;
-    let segment = last_segment(site.node().data_folder())?;
-    let used = used_octets(&segment)?;
-    ensure(used > 2 * FRAMES, || {
+    let segment = last_segment(site.node().data_dir())?;
+    let used = used_bytes(&segment)?;
+    ensure(used > 2 * FRAMES_OFFSET, || {
         format!("{} has only {used} octets", segment.display())
     })?;
     Ok((site, simulator, segment, used))
@@ -46,7 +46,7 @@ fn last_segment(folder: &Path) -> Result<PathBuf, Error> {
 }
 
 /// Returns the segment's length without the preallocated zeros, including padding.
-fn used_octets(segment: &Path) -> Result<u64, Error> {
+fn used_bytes(segment: &Path) -> Result<u64, Error> {
     let octets = fs::read(segment)?;
     let used = octets
         .iter()
@@ -56,7 +56,7 @@ fn used_octets(segment: &Path) -> Result<u64, Error> {
 }
 
 /// Changes one byte of a file and returns its previous value.
-fn exchange(path: &Path, offset: u64, change: impl Fn(u8) -> u8) -> Result<u8, Error> {
+fn replace_byte(path: &Path, offset: u64, change: impl Fn(u8) -> u8) -> Result<u8, Error> {
     let file = OpenOptions::new().read(true).write(true).open(path)?;
     let mut octet = [0];
     file.read_exact_at(&mut octet, offset)?;
@@ -66,21 +66,21 @@ fn exchange(path: &Path, offset: u64, change: impl Fn(u8) -> u8) -> Result<u8, E
 
 /// Corrupts one byte of the log. The node must refuse to start twice, and restore all sessions once the byte
 /// is repaired.
-fn refuses_until_mended(
-    setting: &Setting,
+fn refuses_until_repaired(
+    setting: &FaultParams,
     place: impl Fn(u64) -> u64,
     change: impl Fn(u8) -> u8,
     wanted: &[&str],
 ) -> Result<Outcome, Error> {
-    let (mut site, mut simulator, segment, used) = killed(setting)?;
+    let (mut site, mut simulator, segment, used) = killed_node(setting)?;
     let offset = place(used);
-    let original = exchange(&segment, offset, change)?;
-    let said = site.refused()?;
-    ensure_says(&said, &[&segment.display().to_string()])?;
-    ensure_says(&said, wanted)?;
+    let original = replace_byte(&segment, offset, change)?;
+    let said = site.expect_start_failure()?;
+    ensure_contains(&said, &[&segment.display().to_string()])?;
+    ensure_contains(&said, wanted)?;
     // A supervisor would keep restarting the node, which must not modify the log.
-    site.refused()?;
-    exchange(&segment, offset, |_| original)?;
+    site.expect_start_failure()?;
+    replace_byte(&segment, offset, |_| original)?;
     site.node().daemon.start()?;
     ensure_undisturbed(&mut simulator, SESSIONS)?;
     Ok(Outcome::Held(format!(
@@ -90,28 +90,28 @@ fn refuses_until_mended(
 }
 
 /// Flips a bit in the middle of the synced part of the log.
-pub fn damaged(setting: &Setting) -> Result<Outcome, Error> {
-    refuses_until_mended(
+pub fn damaged(setting: &FaultParams) -> Result<Outcome, Error> {
+    refuses_until_repaired(
         setting,
-        |used| FRAMES + (used - FRAMES) / 3,
+        |used| FRAMES_OFFSET + (used - FRAMES_OFFSET) / 3,
         |octet| octet ^ 0x10,
         &["damaged at offset", "Remedy"],
     )
 }
 
 /// Gives the log the format version of a future release.
-pub fn newer(setting: &Setting) -> Result<Outcome, Error> {
-    refuses_until_mended(
+pub fn newer(setting: &FaultParams) -> Result<Outcome, Error> {
+    refuses_until_repaired(
         setting,
-        |_| VERSION,
+        |_| VERSION_OFFSET,
         |octet| octet + 1,
         &["version 2", "run the Holdfast version that wrote the file"],
     )
 }
 
 /// Appends a partial write to the log, as a power failure would.
-pub fn torn(setting: &Setting) -> Result<Outcome, Error> {
-    let (mut site, mut simulator, segment, used) = killed(setting)?;
+pub fn torn(setting: &FaultParams) -> Result<Outcome, Error> {
+    let (mut site, mut simulator, segment, used) = killed_node(setting)?;
     let garbage: Vec<u8> = (1..=200).collect();
     let file = OpenOptions::new().write(true).open(&segment)?;
     file.write_all_at(&garbage, used)?;
@@ -119,7 +119,7 @@ pub fn torn(setting: &Setting) -> Result<Outcome, Error> {
     site.node().daemon.start()?;
     ensure_undisturbed(&mut simulator, SESSIONS)?;
     let printed = site.printed()?;
-    ensure_says(
+    ensure_contains(
         &printed,
         &[
             "discarded an incomplete, unsynced write",

@@ -11,11 +11,11 @@ use holdfast_lab::node_config::Settings;
 use holdfast_management::api::StatusReport;
 
 use super::error::{Outcome, ensure};
-use super::fixture::Site;
-use super::{Error, Setting};
+use super::fixture::NodeFixture;
+use super::{Error, FaultParams};
 
 /// An archived data directory and its expected contents.
-struct Stored {
+struct StoredFixture {
     /// The session table version.
     version: u32,
     /// The directory as a gzipped tar archive.
@@ -25,50 +25,50 @@ struct Stored {
     records: u64,
 }
 
-const STORED: &[Stored] = &[
-    Stored {
+const STORED: &[StoredFixture] = &[
+    StoredFixture {
         version: 5,
         archive: include_bytes!("../../stored/5.tgz"),
         sessions: 61,
         records: 0,
     },
-    Stored {
+    StoredFixture {
         version: 6,
         archive: include_bytes!("../../stored/6.tgz"),
         sessions: 20,
         records: 40,
     },
-    Stored {
+    StoredFixture {
         version: 7,
         archive: include_bytes!("../../stored/7.tgz"),
         sessions: 20,
         records: 50,
     },
-    Stored {
+    StoredFixture {
         version: 8,
         archive: include_bytes!("../../stored/8.tgz"),
         sessions: 20,
         records: 50,
     },
-    Stored {
+    StoredFixture {
         version: 9,
         archive: include_bytes!("../../stored/9.tgz"),
         sessions: 20,
         records: 50,
     },
-    Stored {
+    StoredFixture {
         version: 10,
         archive: include_bytes!("../../stored/10.tgz"),
         sessions: 20,
         records: 50,
     },
-    Stored {
+    StoredFixture {
         version: 11,
         archive: include_bytes!("../../stored/11.tgz"),
         sessions: 20,
         records: 50,
     },
-    Stored {
+    StoredFixture {
         version: 12,
         archive: include_bytes!("../../stored/12.tgz"),
         sessions: 20,
@@ -84,9 +84,9 @@ acct_port = 9
 secret = "of nobody"
 "#;
 
-pub fn earlier_releases(setting: &Setting) -> Result<Outcome, Error> {
+pub fn earlier_releases(setting: &FaultParams) -> Result<Outcome, Error> {
     for stored in STORED {
-        opens(setting, stored)?;
+        expect_loads(setting, stored)?;
     }
     let versions: Vec<u32> = STORED.iter().map(|stored| stored.version).collect();
     Ok(Outcome::Held(format!(
@@ -94,13 +94,13 @@ pub fn earlier_releases(setting: &Setting) -> Result<Outcome, Error> {
     )))
 }
 
-fn opens(setting: &Setting, stored: &Stored) -> Result<(), Error> {
+fn expect_loads(setting: &FaultParams, stored: &StoredFixture) -> Result<(), Error> {
     let settings = Settings {
         sections: RADIUS.to_owned(),
         ..Settings::default()
     };
-    let mut site = Site::new(setting, &settings)?;
-    unpack(stored.archive, site.node().data_folder())?;
+    let mut site = NodeFixture::new(setting, &settings)?;
+    unpack(stored.archive, site.node().data_dir())?;
     site.node().daemon.start()?;
     // The first start reads the old release's files, and the second reads what this release has written.
     for time in ["first", "second"] {

@@ -7,20 +7,20 @@ use holdfast_lab::node_api;
 use holdfast_lab::node_config::Settings;
 use holdfast_management::api::Fault;
 
-use super::Setting;
-use super::error::{Error, Outcome, ensure, ensure_says};
-use super::fixture::{PATIENCE, Site, ensure_undisturbed};
+use super::FaultParams;
+use super::error::{Error, Outcome, ensure, ensure_contains};
+use super::fixture::{NodeFixture, REACTION_TIMEOUT, ensure_undisturbed};
 
 const SESSIONS: u32 = 1000;
 const TUNNELS: u32 = 20;
 const PANICS: u64 = 20;
 /// More panics than an actor may have within a minute.
-const ENDLESS: u64 = 40;
+const PANIC_LOOP_COUNT: u64 = 40;
 /// The data path does not depend on actors. One ping per session may be lost, and one may be in flight.
 const UNANSWERED_PINGS_MAX: u32 = 2;
 
-fn start(setting: &Setting) -> Result<Site, Error> {
-    let mut site = Site::new(setting, &Settings::default())?;
+fn start(setting: &FaultParams) -> Result<NodeFixture, Error> {
+    let mut site = NodeFixture::new(setting, &Settings::default())?;
     let daemon = &mut site.node().daemon;
     daemon.set_environment("HOLDFAST_FAULT_INJECTION", "1");
     daemon.start()?;
@@ -29,11 +29,11 @@ fn start(setting: &Setting) -> Result<Site, Error> {
 }
 
 /// Injects `count` panics one at a time, waiting for the restart counter `counter` after each.
-fn inject(site: &Site, target: Fault, counter: &str, count: u64) -> Result<(), Error> {
+fn inject(site: &NodeFixture, target: Fault, counter: &str, count: u64) -> Result<(), Error> {
     let before = site.counter(counter)?;
     for done in 1..=count {
         // An actor that is waiting to be restored cannot panic, so repeat the injection.
-        let deadline = std::time::Instant::now() + PATIENCE;
+        let deadline = std::time::Instant::now() + REACTION_TIMEOUT;
         while site.counter(counter)? < before + done {
             node_api::inject(&site.socket(), target)?;
             std::thread::sleep(Duration::from_millis(20));
@@ -46,7 +46,7 @@ fn inject(site: &Site, target: Fault, counter: &str, count: u64) -> Result<(), E
 }
 
 /// 20 panics each in one session, one tunnel and one shard of a node with 1,000 sessions.
-pub fn twenty_each(setting: &Setting) -> Result<Outcome, Error> {
+pub fn twenty_each(setting: &FaultParams) -> Result<Outcome, Error> {
     let mut site = start(setting)?;
     let plan = site.plan(TUNNELS, SESSIONS + 20);
     let mut simulator = site.dial(&plan, SESSIONS)?;
@@ -55,14 +55,14 @@ pub fn twenty_each(setting: &Setting) -> Result<Outcome, Error> {
 
     inject(
         &site,
-        node_api::session_target(&victim),
+        node_api::session_panic(&victim),
         "session_actor_restarts_total",
         PANICS,
     )?;
     ensure_undisturbed(&mut simulator, SESSIONS)?;
     inject(
         &site,
-        node_api::tunnel_target(tunnel.tunnel_id),
+        node_api::tunnel_panic(tunnel.tunnel_id),
         "tunnel_actor_restarts_total",
         PANICS,
     )?;
@@ -71,14 +71,14 @@ pub fn twenty_each(setting: &Setting) -> Result<Outcome, Error> {
     ensure_undisturbed(&mut simulator, SESSIONS)?;
 
     simulator.dial(20, None)?;
-    simulator.wait_until("new calls after the panics", PATIENCE, |report| {
+    simulator.wait_until("new calls after the panics", REACTION_TIMEOUT, |report| {
         report.sessions_open == u64::from(SESSIONS + 20)
     })?;
     ensure_undisturbed(&mut simulator, SESSIONS + 20)?;
     let status = site.status()?;
     let loops = node_api::counter(&status, "panic_loops_total");
     ensure(loops == 0, || format!("{loops} actors were given up"))?;
-    let deadline = std::time::Instant::now() + PATIENCE;
+    let deadline = std::time::Instant::now() + REACTION_TIMEOUT;
     while let Some(session) = simulator
         .sessions()?
         .iter()
@@ -98,29 +98,31 @@ pub fn twenty_each(setting: &Setting) -> Result<Outcome, Error> {
 }
 
 /// Makes a session and a tunnel panic repeatedly. The node must close only those.
-pub fn endless(setting: &Setting) -> Result<Outcome, Error> {
+pub fn panic_loop(setting: &FaultParams) -> Result<Outcome, Error> {
     let mut site = start(setting)?;
     let plan = site.plan(10, 100);
     let mut simulator = site.dial(&plan, 100)?;
     let victim = node_api::sessions(&site.socket())?.swap_remove(0);
-    give_up(&site, node_api::session_target(&victim), 1)?;
-    let report = simulator.wait_until("the session's end", PATIENCE, |report| report.sessions_lost == 1)?;
+    inject_until_closed(&site, node_api::session_panic(&victim), 1)?;
+    let report = simulator.wait_until("the session's end", REACTION_TIMEOUT, |report| {
+        report.sessions_lost == 1
+    })?;
     let reason = report.losses.keys().next().cloned().unwrap_or_default();
-    ensure_says(&reason, &["LCP Terminate-Request"])?;
+    ensure_contains(&reason, &["LCP Terminate-Request"])?;
 
     let tunnel = node_api::tunnels(&site.socket())?
         .into_iter()
         .find(|tunnel| tunnel.tunnel_id != victim.tunnel_id)
         .expect("one of ten tunnels");
-    give_up(&site, node_api::tunnel_target(tunnel.tunnel_id), 2)?;
+    inject_until_closed(&site, node_api::tunnel_panic(tunnel.tunnel_id), 2)?;
     let lost = u64::from(1 + tunnel.sessions);
-    let report = simulator.wait_until("the tunnel's end", PATIENCE, |report| {
+    let report = simulator.wait_until("the tunnel's end", REACTION_TIMEOUT, |report| {
         report.sessions_lost == lost
     })?;
     ensure(report.sessions_renegotiated == 0, || {
         "others were renegotiated".into()
     })?;
-    let checked = simulator.check(PATIENCE)?;
+    let checked = simulator.check(REACTION_TIMEOUT)?;
     ensure(checked.sessions_silent() == 0, || {
         format!("{} other sessions are silent", checked.sessions_silent())
     })?;
@@ -131,8 +133,8 @@ pub fn endless(setting: &Setting) -> Result<Outcome, Error> {
 }
 
 /// Injects panics until the node has detected `loops` panic loops.
-fn give_up(site: &Site, target: Fault, loops: u64) -> Result<(), Error> {
-    for _ in 0..ENDLESS * 10 {
+fn inject_until_closed(site: &NodeFixture, target: Fault, loops: u64) -> Result<(), Error> {
+    for _ in 0..PANIC_LOOP_COUNT * 10 {
         if site.counter("panic_loops_total")? >= loops {
             return Ok(());
         }

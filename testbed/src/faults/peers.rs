@@ -6,9 +6,9 @@ use holdfast_lab::node_api;
 use holdfast_lab::node_config::Settings;
 use holdfast_management::api::Fault;
 
-use super::error::{Error, Outcome, ensure, ensure_says};
-use super::fixture::{PATIENCE, Site, ensure_undisturbed};
-use super::{Setting, datagrams};
+use super::error::{Error, Outcome, ensure, ensure_contains};
+use super::fixture::{NodeFixture, REACTION_TIMEOUT, ensure_undisturbed};
+use super::{FaultParams, datagrams};
 
 const SESSIONS: u32 = 200;
 const TUNNELS: u32 = 10;
@@ -18,12 +18,12 @@ const GARBAGE: u32 = 5_000;
 const WITH_SECRET: &str = "host_name = \"*\"\nsecret = \"right\"\nrequire_challenge = true";
 
 /// The LAC's secret differs from its profile's.
-pub fn wrong_secret(setting: &Setting) -> Result<Outcome, Error> {
+pub fn wrong_secret(setting: &FaultParams) -> Result<Outcome, Error> {
     let settings = Settings {
         lac: WITH_SECRET,
         ..Settings::default()
     };
-    let mut site = Site::start(setting, &settings)?;
+    let mut site = NodeFixture::start(setting, &settings)?;
     let right = Plan {
         secret: Some("right".into()),
         ..site.plan(1, 20)
@@ -38,13 +38,13 @@ pub fn wrong_secret(setting: &Setting) -> Result<Outcome, Error> {
         };
         let mut bad = site.simulate(&wrong)?;
         bad.dial(1, None)?;
-        bad.wait_until("the refusal", PATIENCE, |report| {
+        bad.wait_until("the refusal", REACTION_TIMEOUT, |report| {
             report.sessions_lost + report.sessions_failed == 1
         })?;
     }
     let printed = site.printed()?;
-    ensure_says(&printed, &["wrong tunnel secret", "[[lac]]", "profile=\"any\""])?;
-    ensure_says(&printed, &["the LAC does not authorize us"])?;
+    ensure_contains(&printed, &["wrong tunnel secret", "[[lac]]", "profile=\"any\""])?;
+    ensure_contains(&printed, &["the LAC does not authorize us"])?;
     let counted = site.counter("tunnel_secret_wrong_total")?;
     ensure(counted == 1, || format!("tunnel_secret_wrong_total is {counted}"))?;
     ensure_undisturbed(&mut good, 20)?;
@@ -54,12 +54,12 @@ pub fn wrong_secret(setting: &Setting) -> Result<Outcome, Error> {
 }
 
 /// No profile matches the LAC's host name.
-pub fn unknown_lac(setting: &Setting) -> Result<Outcome, Error> {
+pub fn unknown_lac(setting: &FaultParams) -> Result<Outcome, Error> {
     let settings = Settings {
         lac: r#"host_name = "lac0""#,
         ..Settings::default()
     };
-    let mut site = Site::start(setting, &settings)?;
+    let mut site = NodeFixture::start(setting, &settings)?;
     let known = site.plan(1, 20);
     let mut good = site.dial(&known, 20)?;
     let stranger = Plan {
@@ -68,10 +68,12 @@ pub fn unknown_lac(setting: &Setting) -> Result<Outcome, Error> {
     };
     let mut bad = site.simulate(&stranger)?;
     bad.dial(1, None)?;
-    let report = bad.wait_until("the refusal", PATIENCE, |report| report.sessions_failed == 1)?;
+    let report = bad.wait_until("the refusal", REACTION_TIMEOUT, |report| {
+        report.sessions_failed == 1
+    })?;
     let reason = report.failures.keys().next().cloned().unwrap_or_default();
-    ensure_says(&reason, &["StopCCN", "unknown LAC"])?;
-    ensure_says(
+    ensure_contains(&reason, &["StopCCN", "unknown LAC"])?;
+    ensure_contains(
         &site.printed()?,
         &["unknown LAC", "stranger", "[[lac]]", "127.0.0.1"],
     )?;
@@ -84,27 +86,27 @@ pub fn unknown_lac(setting: &Setting) -> Result<Outcome, Error> {
 }
 
 /// Sends malformed packets from the address and port of established tunnels, some with valid IDs.
-pub fn garbage(setting: &Setting) -> Result<Outcome, Error> {
-    let mut site = Site::start(setting, &Settings::default())?;
+pub fn garbage(setting: &FaultParams) -> Result<Outcome, Error> {
+    let mut site = NodeFixture::start(setting, &Settings::default())?;
     let plan = site.plan(TUNNELS, SESSIONS + 20);
     let mut simulator = site.dial(&plan, SESSIONS)?;
     let mut sent = 0;
     for session in node_api::sessions(&site.socket())? {
         for octets in datagrams::hostile(session.tunnel_id, session.session_id) {
-            simulator.ask(&Command::Inject {
+            simulator.request(&Command::Inject {
                 lac: 0,
                 octets: datagrams::hexadecimal(&octets),
             })?;
             sent += 1;
         }
     }
-    simulator.ask(&Command::InjectGarbage {
+    simulator.request(&Command::InjectGarbage {
         count: GARBAGE,
         seed: setting.seed,
     })?;
     ensure_undisturbed(&mut simulator, SESSIONS)?;
     simulator.dial(20, None)?;
-    simulator.wait_until("new calls", PATIENCE, |report| {
+    simulator.wait_until("new calls", REACTION_TIMEOUT, |report| {
         report.sessions_open == u64::from(SESSIONS + 20)
     })?;
     ensure_undisturbed(&mut simulator, SESSIONS + 20)?;
@@ -128,23 +130,25 @@ pub fn garbage(setting: &Setting) -> Result<Outcome, Error> {
 }
 
 /// More subscribers than addresses.
-pub fn full_pool(setting: &Setting) -> Result<Outcome, Error> {
+pub fn full_pool(setting: &FaultParams) -> Result<Outcome, Error> {
     let settings = Settings {
         pool: "100.64.0.0/28",
         ..Settings::default()
     };
-    let mut site = Site::start(setting, &settings)?;
+    let mut site = NodeFixture::start(setting, &settings)?;
     let size = site.status()?.pools.first().map_or(0, |pool| pool.size);
     let size = u32::try_from(size).unwrap_or(0);
     ensure(size > 0 && size < 16, || format!("a /28 has {size} addresses"))?;
     let plan = site.plan(1, size + 10);
     let mut simulator = site.dial(&plan, size)?;
     simulator.dial(10, None)?;
-    let report = simulator.wait_until("the refusals", PATIENCE, |report| report.sessions_failed == 10)?;
+    let report = simulator.wait_until("the refusals", REACTION_TIMEOUT, |report| {
+        report.sessions_failed == 10
+    })?;
     let reasons: Vec<_> = report.failures.keys().cloned().collect();
-    ensure_says(&reasons.join(", "), &["No address available"])?;
+    ensure_contains(&reasons.join(", "), &["No address available"])?;
     ensure_undisturbed(&mut simulator, size)?;
-    ensure_says(
+    ensure_contains(
         &site.printed()?,
         &["subscriber refused", "pool \"default\"", "prefix"],
     )?;
@@ -161,14 +165,14 @@ pub fn full_pool(setting: &Setting) -> Result<Outcome, Error> {
 
 /// Makes the pools treat used addresses as free. The session table must reject those, and the new subscribers
 /// must get other addresses.
-pub fn address_in_use(setting: &Setting) -> Result<Outcome, Error> {
+pub fn address_in_use(setting: &FaultParams) -> Result<Outcome, Error> {
     const BEFORE: u32 = 8;
     const FORGOTTEN: usize = 3;
     let settings = Settings {
         pool: "100.64.0.0/28",
         ..Settings::default()
     };
-    let mut site = Site::new(setting, &settings)?;
+    let mut site = NodeFixture::new(setting, &settings)?;
     site.node()
         .daemon
         .set_environment("HOLDFAST_FAULT_INJECTION", "1");
@@ -183,12 +187,12 @@ pub fn address_in_use(setting: &Setting) -> Result<Outcome, Error> {
         node_api::inject(&site.socket(), Fault::ForgetAddress(address))?;
     }
     simulator.dial(size - BEFORE, None)?;
-    simulator.wait_until("the newcomers", PATIENCE, |report| {
+    simulator.wait_until("the newcomers", REACTION_TIMEOUT, |report| {
         report.sessions_open == u64::from(size)
     })?;
     // For the last call, the pool has only the addresses that are really in use.
     simulator.dial(1, None)?;
-    simulator.wait_until("the last one's refusal", PATIENCE, |report| {
+    simulator.wait_until("the last one's refusal", REACTION_TIMEOUT, |report| {
         report.sessions_failed == 1
     })?;
     ensure_undisturbed(&mut simulator, size)?;

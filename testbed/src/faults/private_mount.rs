@@ -12,7 +12,7 @@ use super::error::{Error, Outcome};
 const NOT_ROOT: &str = "mounts need root";
 
 /// Runs `work` on a thread with a mount namespace of its own; skips it without root.
-pub fn privately(work: impl FnOnce() -> Result<Outcome, Error> + Send) -> Result<Outcome, Error> {
+pub fn in_mount_namespace(work: impl FnOnce() -> Result<Outcome, Error> + Send) -> Result<Outcome, Error> {
     if !nix::unistd::geteuid().is_root() {
         return Ok(Outcome::Skipped(NOT_ROOT));
     }

@@ -6,35 +6,35 @@ use holdfast_lab::load_generator::Command;
 use holdfast_lab::node_api;
 use holdfast_lab::node_config::Settings;
 
-use super::Setting;
+use super::FaultParams;
 use super::error::{Error, Outcome, ensure};
-use super::fixture::{Site, ensure_undisturbed};
+use super::fixture::{NodeFixture, ensure_undisturbed};
 
 const SHARDS: usize = 4;
 const TUNNELS: u32 = 100;
 const SESSIONS: u32 = 400;
-const FLOW: Duration = Duration::from_secs(4);
+const TRAFFIC_DURATION: Duration = Duration::from_secs(4);
 
 /// Checks that 100 tunnels with traffic in both directions spread evenly over 4 shards.
-pub fn spread(setting: &Setting) -> Result<Outcome, Error> {
+pub fn spread(setting: &FaultParams) -> Result<Outcome, Error> {
     let settings = Settings {
         shards: SHARDS,
         ..Settings::default()
     };
-    let mut site = Site::start(setting, &settings)?;
+    let mut site = NodeFixture::start(setting, &settings)?;
     let plan = holdfast_lab::load_generator::Plan {
         lacs: 10,
         ..site.plan(TUNNELS, SESSIONS)
     };
     let mut simulator = site.dial(&plan, SESSIONS)?;
     let before = site.status()?;
-    simulator.ask(&Command::Ping {
+    simulator.request(&Command::Ping {
         interval_ms: 50,
         host: None,
         fast_sessions: 0,
         fast_interval_us: 0,
     })?;
-    std::thread::sleep(FLOW);
+    std::thread::sleep(TRAFFIC_DURATION);
     let after = site.status()?;
     ensure_undisturbed(&mut simulator, SESSIONS)?;
 

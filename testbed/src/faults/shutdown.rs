@@ -10,9 +10,9 @@ use holdfast_lab::node_config::Settings;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::Setting;
-use super::error::{Error, Outcome, ensure, ensure_says};
-use super::fixture::{PATIENCE, Site, ensure_undisturbed};
+use super::FaultParams;
+use super::error::{Error, Outcome, ensure, ensure_contains};
+use super::fixture::{NodeFixture, REACTION_TIMEOUT, ensure_undisturbed};
 
 const SESSIONS: u32 = 1000;
 const TUNNELS: u32 = 20;
@@ -24,9 +24,9 @@ const CALL_RATE: f64 = 40.0;
 const SETTLE: Duration = Duration::from_secs(70);
 
 /// SIGTERM at random moments while calls arrive.
-pub fn sigterm_storm(setting: &Setting) -> Result<Outcome, Error> {
+pub fn sigterm_storm(setting: &FaultParams) -> Result<Outcome, Error> {
     let mut random = StdRng::seed_from_u64(setting.seed);
-    let mut site = Site::start(setting, &Settings::default())?;
+    let mut site = NodeFixture::start(setting, &Settings::default())?;
     let plan = site.plan(TUNNELS, SESSIONS + ROUNDS * CALLS);
     let mut simulator = site.dial(&plan, SESSIONS)?;
     let mut slowest = Duration::ZERO;
@@ -59,10 +59,10 @@ pub fn sigterm_storm(setting: &Setting) -> Result<Outcome, Error> {
 
 /// The loss reason of a subscriber whose CPE was notified. Such a CPE redials at once, instead of waiting for
 /// its keepalive to fail.
-const TOLD: &str = "LCP Terminate-Request";
+const LCP_TERMINATED: &str = "LCP Terminate-Request";
 
 /// Runs a `holdfast` command, which must succeed and print `says`.
-fn order(setting: &Setting, socket: &Path, order: &[&str], says: &str) -> Result<(), Error> {
+fn expect_command(setting: &FaultParams, socket: &Path, order: &[&str], says: &str) -> Result<(), Error> {
     let output = Process::new(&setting.program)
         .args(order)
         .arg("--socket")
@@ -71,12 +71,12 @@ fn order(setting: &Setting, socket: &Path, order: &[&str], says: &str) -> Result
     ensure(output.status.success(), || {
         format!("{order:?} failed: {}", String::from_utf8_lossy(&output.stderr))
     })?;
-    ensure_says(&String::from_utf8_lossy(&output.stdout), &[says])
+    ensure_contains(&String::from_utf8_lossy(&output.stdout), &[says])
 }
 
 /// `holdfast disconnect TUNNEL` and `holdfast shutdown --disconnect`.
-pub fn disconnect(setting: &Setting) -> Result<Outcome, Error> {
-    let mut site = Site::start(setting, &Settings::default())?;
+pub fn disconnect(setting: &FaultParams) -> Result<Outcome, Error> {
+    let mut site = NodeFixture::start(setting, &Settings::default())?;
     let plan = site.plan(TUNNELS, SESSIONS);
     let mut simulator = site.dial(&plan, SESSIONS)?;
     let socket = site.socket();
@@ -85,29 +85,31 @@ pub fn disconnect(setting: &Setting) -> Result<Outcome, Error> {
         .first()
         .ok_or_else(|| Error::Violation("there is no tunnel".into()))?;
     let (id, its_own) = (first.tunnel_id.to_string(), u64::from(first.sessions));
-    order(
+    expect_command(
         setting,
         &socket,
         &["disconnect", &id],
         &format!("{its_own} sessions"),
     )?;
-    simulator.wait_until("the tunnel's subscribers told", PATIENCE, |report| {
-        report.losses.get(TOLD) == Some(&its_own)
+    simulator.wait_until("the tunnel's subscribers told", REACTION_TIMEOUT, |report| {
+        report.losses.get(LCP_TERMINATED) == Some(&its_own)
     })?;
     let rest = u64::from(SESSIONS) - its_own;
-    order(
+    expect_command(
         setting,
         &socket,
         &["shutdown", "--disconnect"],
         &format!("{rest} sessions disconnected"),
     )?;
-    let ended = site.node().daemon.wait_end(PATIENCE);
+    let ended = site.node().daemon.wait_end(REACTION_TIMEOUT);
     ensure(ended.is_some_and(|status| status.success()), || {
         format!("the node ended with {ended:?}")
     })?;
     let all = u64::from(SESSIONS);
-    let report = simulator.wait_until("all LACs told", PATIENCE, |report| report.sessions_lost == all)?;
-    ensure(report.losses.get(TOLD) == Some(&all), || {
+    let report = simulator.wait_until("all LACs told", REACTION_TIMEOUT, |report| {
+        report.sessions_lost == all
+    })?;
+    ensure(report.losses.get(LCP_TERMINATED) == Some(&all), || {
         format!("sessions ended otherwise: {:?}", report.losses)
     })?;
     ensure(report.control_channels_stuck == 0, || {
@@ -120,7 +122,7 @@ pub fn disconnect(setting: &Setting) -> Result<Outcome, Error> {
     ensure(left.is_empty(), || {
         format!("{} sessions are left in the data folder", left.len())
     })?;
-    simulator.ask(&Command::ResetMeasurements)?;
+    simulator.request(&Command::ResetMeasurements)?;
     simulator.dial(SESSIONS, Some(200))?;
     simulator.wait_until("all sessions up again", Duration::from_secs(30), |report| {
         report.sessions_open == all

@@ -7,15 +7,15 @@ use holdfast_lab::load_generator::Command;
 use holdfast_lab::node_api::{self, drops};
 use holdfast_lab::node_config::Settings;
 
-use super::Setting;
+use super::FaultParams;
 use super::error::{Error, Outcome, ensure};
-use super::fixture::{Site, ensure_undisturbed};
+use super::fixture::{NodeFixture, ensure_undisturbed};
 
 const SESSIONS: u32 = 200;
 const TUNNELS: u32 = 10;
 const ROUNDS: u64 = 3;
 /// Datagrams for an unknown tunnel that are sent during each stall.
-const STRANGE: u64 = 100;
+const STRAY_DATAGRAMS: u64 = 100;
 /// Duration of a stall, well above the node's detection threshold of 200 ms.
 const STALL: Duration = Duration::from_secs(1);
 /// A data message for an unknown tunnel. If the node processed it, the `unknown_tunnel` counter would rise.
@@ -23,8 +23,8 @@ const UNKNOWN: [u8; 8] = [0, 2, 0x12, 0x34, 0, 1, 0xff, 3];
 
 /// Freezes the node, sends datagrams and resumes it, three times. HELLOs sent during a stall are answered
 /// only when retransmitted.
-pub fn thrice(setting: &Setting) -> Result<Outcome, Error> {
-    let mut site = Site::start(setting, &Settings::default())?;
+pub fn discards_backlog(setting: &FaultParams) -> Result<Outcome, Error> {
+    let mut site = NodeFixture::start(setting, &Settings::default())?;
     let plan = site.plan(TUNNELS, SESSIONS);
     let mut simulator = site.dial(&plan, SESSIONS)?;
     let stranger = UdpSocket::bind("127.0.0.1:0")?;
@@ -32,14 +32,14 @@ pub fn thrice(setting: &Setting) -> Result<Outcome, Error> {
         let before = drops(&site.status()?, "backlog");
         let daemon = &site.node().daemon;
         daemon.freeze()?;
-        simulator.ask(&Command::Hello)?;
-        for _ in 0..STRANGE {
+        simulator.request(&Command::Hello)?;
+        for _ in 0..STRAY_DATAGRAMS {
             stranger.send_to(&UNKNOWN, plan.target)?;
         }
         std::thread::sleep(STALL);
         daemon.thaw()?;
         site.wait("the backlog thrown away", |status| {
-            drops(status, "backlog") >= before + STRANGE
+            drops(status, "backlog") >= before + STRAY_DATAGRAMS
         })?;
         ensure_undisturbed(&mut simulator, SESSIONS)?;
     }

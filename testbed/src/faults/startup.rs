@@ -5,27 +5,27 @@ use std::path::Path;
 
 use holdfast_lab::node_config::Settings;
 
-use super::Setting;
-use super::error::{Error, Outcome, ensure, ensure_says};
-use super::fixture::{PATIENCE, Site, ensure_undisturbed};
+use super::FaultParams;
+use super::error::{Error, Outcome, ensure, ensure_contains};
+use super::fixture::{NodeFixture, REACTION_TIMEOUT, ensure_undisturbed};
 
 /// Another process has bound the L2TP port.
-pub fn port_in_use(setting: &Setting) -> Result<Outcome, Error> {
+pub fn port_in_use(setting: &FaultParams) -> Result<Outcome, Error> {
     let taken = UdpSocket::bind("127.0.0.1:0")?;
     let address = taken.local_addr()?;
     let settings = Settings {
         listen: Some(address),
         ..Settings::default()
     };
-    let mut site = Site::new(setting, &settings)?;
-    let said = site.refused()?;
-    ensure_says(&said, &[&address.to_string(), "in use", "listen"])?;
+    let mut site = NodeFixture::new(setting, &settings)?;
+    let said = site.expect_start_failure()?;
+    ensure_contains(&said, &[&address.to_string(), "in use", "listen"])?;
     Ok(Outcome::Held(said.trim().replace('\n', " ")))
 }
 
 /// Checks that core dumps are disabled, because the daemon's memory holds secrets.
-pub fn without_core_dumps(setting: &Setting) -> Result<Outcome, Error> {
-    let mut site = Site::start(setting, &Settings::default())?;
+pub fn without_core_dumps(setting: &FaultParams) -> Result<Outcome, Error> {
+    let mut site = NodeFixture::start(setting, &Settings::default())?;
     let pid = site.node().daemon.pid().unwrap_or_default();
     let limits = std::fs::read_to_string(format!("/proc/{pid}/limits"))?;
     let core = limits.lines().find(|line| line.starts_with("Max core file size"));
@@ -40,18 +40,18 @@ pub fn without_core_dumps(setting: &Setting) -> Result<Outcome, Error> {
 
 /// Starts a second node on the same data directory, then on the same port. Both must fail without disturbing
 /// the first.
-pub fn second_daemon(setting: &Setting) -> Result<Outcome, Error> {
-    let mut first = Site::start(setting, &Settings::default())?;
+pub fn second_daemon(setting: &FaultParams) -> Result<Outcome, Error> {
+    let mut first = NodeFixture::start(setting, &Settings::default())?;
     let plan = first.plan(2, 20);
     let mut simulator = first.dial(&plan, 20)?;
-    let data = first.node().data_folder().to_owned();
+    let data = first.node().data_dir().to_owned();
     let pid = first.node().daemon.pid().unwrap_or_default().to_string();
     let same_data = Settings {
         data_dir: Some(data.clone()),
         ..Settings::default()
     };
-    let said = Site::new(setting, &same_data)?.refused()?;
-    ensure_says(
+    let said = NodeFixture::new(setting, &same_data)?.expect_start_failure()?;
+    ensure_contains(
         &said,
         &[&data.display().to_string(), "in use", &pid, "another directory"],
     )?;
@@ -60,14 +60,14 @@ pub fn second_daemon(setting: &Setting) -> Result<Outcome, Error> {
         listen: Some(address),
         ..Settings::default()
     };
-    let other = Site::new(setting, &same_port)?.refused()?;
-    ensure_says(&other, &[&address.to_string(), "in use"])?;
+    let other = NodeFixture::new(setting, &same_port)?.expect_start_failure()?;
+    ensure_contains(&other, &[&address.to_string(), "in use"])?;
     ensure_undisturbed(&mut simulator, 20)?;
     Ok(Outcome::Held(said.trim().replace('\n', " ")))
 }
 
 /// The process lacks the capability to create a TUN device.
-pub fn tun_denied(setting: &Setting) -> Result<Outcome, Error> {
+pub fn tun_denied(setting: &FaultParams) -> Result<Outcome, Error> {
     let launcher: &[&str] = if nix::unistd::geteuid().is_root() {
         &[
             "setpriv",
@@ -83,7 +83,7 @@ pub fn tun_denied(setting: &Setting) -> Result<Outcome, Error> {
 }
 
 /// `/dev/net/tun` does not exist.
-pub fn tun_missing(setting: &Setting) -> Result<Outcome, Error> {
+pub fn tun_missing(setting: &FaultParams) -> Result<Outcome, Error> {
     let hide = [
         "unshare",
         "--mount",
@@ -103,22 +103,24 @@ pub fn tun_missing(setting: &Setting) -> Result<Outcome, Error> {
 
 /// Checks each TUN mode: with "always" the node refuses to start, with "auto" it logs one line and refuses
 /// calls, and with "optional" it accepts calls.
-fn without_tun(setting: &Setting, launcher: &[&str], why: &str) -> Result<Outcome, Error> {
+fn without_tun(setting: &FaultParams, launcher: &[&str], why: &str) -> Result<Outcome, Error> {
     let settings = |tun| Settings {
         tun,
         launcher: launcher.iter().map(ToString::to_string).collect(),
         ..Settings::default()
     };
-    let said = Site::new(setting, &settings("always"))?.refused()?;
-    ensure_says(&said, &[why, "TUN", "always", "auto"])?;
+    let said = NodeFixture::new(setting, &settings("always"))?.expect_start_failure()?;
+    ensure_contains(&said, &[why, "TUN", "always", "auto"])?;
 
-    let mut site = Site::start(setting, &settings("auto"))?;
+    let mut site = NodeFixture::start(setting, &settings("auto"))?;
     let plan = site.plan(2, 20);
     let mut simulator = site.simulate(&plan)?;
     simulator.dial(20, None)?;
-    let report = simulator.wait_until("the refusals", PATIENCE, |report| report.sessions_failed == 20)?;
+    let report = simulator.wait_until("the refusals", REACTION_TIMEOUT, |report| {
+        report.sessions_failed == 20
+    })?;
     let reasons: Vec<_> = report.failures.keys().cloned().collect();
-    ensure_says(&reasons.join(", "), &["no route to the core"])?;
+    ensure_contains(&reasons.join(", "), &["no route to the core"])?;
     let printed = site.printed()?;
     let lines: Vec<_> = printed.lines().filter(|line| line.contains("TUN")).collect();
     ensure(lines.len() == 1 && lines[0].contains(why), || {
@@ -129,7 +131,7 @@ fn without_tun(setting: &Setting, launcher: &[&str], why: &str) -> Result<Outcom
         format!("status says {warnings:?}")
     })?;
 
-    let mut site = Site::start(setting, &settings("optional"))?;
+    let mut site = NodeFixture::start(setting, &settings("optional"))?;
     let plan = site.plan(2, 20);
     ensure_undisturbed(&mut site.dial(&plan, 20)?, 20)?;
     Ok(Outcome::Held(format!(

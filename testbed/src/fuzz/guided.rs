@@ -1,7 +1,7 @@
 //! Coverage-guided fuzzing with libFuzzer.
 //!
-//! A stable compiler offers LLVM's coverage instrumentation too, so only a C++ compiler is needed. A run starts from the seeds, and from
-//! the inputs that earlier runs on this machine have kept.
+//! A stable compiler offers LLVM's coverage instrumentation too, so only a C++ compiler is needed. A run
+//! starts from the seeds, and from the inputs that earlier runs on this machine have kept.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,8 +11,8 @@ use holdfast_host::apt::install_missing;
 use holdfast_host::toolchain;
 
 use super::targets::{SELECTOR, Target};
-use super::{Extent, seeds};
-use crate::suites::cargo::{LIMIT, transcribe};
+use super::{FuzzBudget, seeds};
+use crate::suites::cargo::{CARGO_TIMEOUT, run_captured};
 
 /// The time limit for one input, in seconds.
 const INPUT_LIMIT: u32 = 10;
@@ -39,14 +39,14 @@ pub fn build() -> Result<PathBuf, String> {
         .arg(directory())
         .env("CARGO_ENCODED_RUSTFLAGS", INSTRUMENTATION.join("\x1f"))
         .current_dir(toolchain::workspace().join("testbed/fuzz"));
-    match transcribe(&mut command, LIMIT) {
+    match run_captured(&mut command, CARGO_TIMEOUT) {
         (true, _) => Ok(directory().join(triple).join("release/holdfast-fuzz")),
         (false, transcript) => Err(transcript),
     }
 }
 
 /// The command that fuzzes one target.
-pub fn command(program: &Path, target: Target, extent: Extent) -> Result<Command, String> {
+pub fn command(program: &Path, target: Target, extent: FuzzBudget) -> Result<Command, String> {
     let [corpus, artifacts] = ["corpus", "artifacts"].map(|kind| directory().join(kind).join(target.name));
     let failed = |error| format!("{}: {error}", directory().display());
     fs::create_dir_all(&corpus).map_err(failed)?;
@@ -58,8 +58,8 @@ pub fn command(program: &Path, target: Target, extent: Extent) -> Result<Command
     command
         .env(SELECTOR, target.name)
         .arg(match extent {
-            Extent::Seconds(seconds) => format!("-max_total_time={seconds}"),
-            Extent::Runs(runs) => format!("-runs={runs}"),
+            FuzzBudget::Seconds(seconds) => format!("-max_total_time={seconds}"),
+            FuzzBudget::Runs(runs) => format!("-runs={runs}"),
         })
         .arg(format!("-max_len={}", target.longest))
         .arg(format!("-timeout={INPUT_LIMIT}"))
@@ -71,11 +71,11 @@ pub fn command(program: &Path, target: Target, extent: Extent) -> Result<Command
 }
 
 fn directory() -> PathBuf {
-    toolchain::target_folder().join("fuzz")
+    toolchain::target_dir().join("fuzz")
 }
 
 fn host_triple() -> Result<String, String> {
-    let (success, text) = transcribe(Command::new("rustc").arg("-vV"), LIMIT);
+    let (success, text) = run_captured(Command::new("rustc").arg("-vV"), CARGO_TIMEOUT);
     let host = text.lines().find_map(|line| line.strip_prefix("host: "));
     host.filter(|_| success).map(str::to_owned).ok_or(text.clone())
 }

@@ -8,7 +8,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
-use super::Extent;
+use super::FuzzBudget;
 use super::targets::Target;
 
 /// Maximum mutations per input. Few mutations keep an input mostly valid, and many reach unusual states.
@@ -19,7 +19,7 @@ const PIECE_MAX: usize = 64;
 const EDGES: [u8; 8] = [0, 1, 2, 4, 0x7f, 0x80, 0xfe, 0xff];
 
 /// Runs the seeds and then mutations of them. Returns the number of runs, or the input that made the target panic.
-pub fn fuzz(target: Target, seeds: &[Vec<u8>], random_seed: u64, extent: Extent) -> Result<u64, Vec<u8>> {
+pub fn fuzz(target: Target, seeds: &[Vec<u8>], random_seed: u64, extent: FuzzBudget) -> Result<u64, Vec<u8>> {
     let (mut random, start) = (StdRng::seed_from_u64(random_seed), Instant::now());
     let mutated = std::iter::repeat_with(|| mutated(seeds, target.longest, &mut random));
     let mut runs = 0;
@@ -29,8 +29,8 @@ pub fn fuzz(target: Target, seeds: &[Vec<u8>], random_seed: u64, extent: Extent)
         }
         runs += 1;
         match extent {
-            Extent::Seconds(seconds) if start.elapsed().as_secs() >= seconds.into() => break,
-            Extent::Runs(wanted) if runs >= wanted => break,
+            FuzzBudget::Seconds(seconds) if start.elapsed().as_secs() >= seconds.into() => break,
+            FuzzBudget::Runs(wanted) if runs >= wanted => break,
             _ => {}
         }
     }
@@ -71,13 +71,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fault_near_a_seed_is_found_and_found_again() {
+    fn planted_bug_is_found_reproducibly() {
         let target = Target {
             name: "planted",
             longest: 16,
             run: |input| assert!(input.len() <= 16 && !matches!(input, [b'a', 0xff, _, 0, ..])),
         };
-        let find = || fuzz(target, &[b"abcdef".to_vec()], 7, Extent::Runs(1_000_000));
+        let find = || fuzz(target, &[b"abcdef".to_vec()], 7, FuzzBudget::Runs(1_000_000));
         let input = find().expect_err("the fault is two mutations away");
         assert!(matches!(input[..], [b'a', 0xff, _, 0, ..]), "{input:?}");
         assert_eq!(find(), Err(input));

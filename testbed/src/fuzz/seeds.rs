@@ -16,7 +16,7 @@ pub fn of(target: Target) -> Result<Vec<Vec<u8>>, String> {
     for (number, line) in fs::read_to_string(&path).unwrap_or_default().lines().enumerate() {
         if !line.is_empty() && !line.starts_with('#') {
             seeds.push(
-                bytes_of(line)
+                parse_hex(line)
                     .ok_or_else(|| format!("{}:{}: not hexadecimal", path.display(), number + 1))?,
             );
         }
@@ -33,7 +33,7 @@ pub fn of(target: Target) -> Result<Vec<Vec<u8>>, String> {
     }
 }
 
-fn bytes_of(line: &str) -> Option<Vec<u8>> {
+fn parse_hex(line: &str) -> Option<Vec<u8>> {
     let digits: Vec<u8> = line
         .chars()
         .filter(|c| !c.is_whitespace())
@@ -48,12 +48,12 @@ fn bytes_of(line: &str) -> Option<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
-    use super::bytes_of;
+    use super::parse_hex;
 
     #[test]
     fn seeds_are_hexadecimal() {
-        assert_eq!(bytes_of("c8 02 0a"), Some(vec![0xc8, 0x02, 0x0a]));
-        assert_eq!(bytes_of("c8 0"), None);
-        assert_eq!(bytes_of("no"), None);
+        assert_eq!(parse_hex("c8 02 0a"), Some(vec![0xc8, 0x02, 0x0a]));
+        assert_eq!(parse_hex("c8 0"), None);
+        assert_eq!(parse_hex("no"), None);
     }
 }

@@ -44,11 +44,11 @@ impl Invariant for Accounting {
                         ..
                     },
                 ..
-            } => self.opens(identity(*tunnel, *session, row), row),
+            } => self.check_opened(identity(*tunnel, *session, row), row),
             Fact::Effect {
                 node,
                 effect: Effect::AccountingOwed { sequence },
-            } => self.is_owed(world, *node, *sequence),
+            } => self.check_pending(world, *node, *sequence),
             Fact::Accounted {
                 sequence,
                 kind,
@@ -58,17 +58,17 @@ impl Invariant for Accounting {
                 self.received.insert(*sequence);
                 match kind {
                     AccountingKind::Start => Ok(()),
-                    AccountingKind::Stop => self.stops(id, *octets),
+                    AccountingKind::Stop => self.check_stop(id, *octets),
                 }
             }
-            Fact::Turn { node } => self.nothing_is_gone_unseen(world, *node),
+            Fact::Turn { node } => self.check_removed_were_received(world, *node),
             _ => Ok(()),
         }
     }
 }
 
 impl Accounting {
-    fn opens(&mut self, session: Identity, row: &SessionRow) -> Result<(), String> {
+    fn check_opened(&mut self, session: Identity, row: &SessionRow) -> Result<(), String> {
         let id = self
             .opened
             .entry(session)
@@ -82,7 +82,7 @@ impl Accounting {
         }
     }
 
-    fn stops(&mut self, id: &str, octets: Option<u64>) -> Result<(), String> {
+    fn check_stop(&mut self, id: &str, octets: Option<u64>) -> Result<(), String> {
         let start = self.owed.get(&(true, id.to_owned()));
         if !start.is_some_and(|start| self.received.contains(start)) {
             return Err(format!(
@@ -97,7 +97,7 @@ impl Accounting {
         }
     }
 
-    fn is_owed(&mut self, world: &World, node: u64, sequence: u64) -> Result<(), String> {
+    fn check_pending(&mut self, world: &World, node: u64, sequence: u64) -> Result<(), String> {
         let Some(process) = world.process(node) else {
             return Ok(());
         };
@@ -119,7 +119,7 @@ impl Accounting {
         }
     }
 
-    fn nothing_is_gone_unseen(&mut self, world: &World, node: u64) -> Result<(), String> {
+    fn check_removed_were_received(&mut self, world: &World, node: u64) -> Result<(), String> {
         let process = world.process(node);
         let of_node = self.outstanding.range((node, 0, 0)..(node + 1, 0, 0));
         let gone: Vec<_> = of_node

@@ -51,7 +51,10 @@ impl Invariant for Acknowledged {
         match queued {
             Some(queued)
                 if !packet.is_zlb()
-                    && !same_but_nr(&holdfast_lab::caller::v3::unsigned(&queued.octets), octets) =>
+                    && !equal_except_nr(
+                        &holdfast_lab::caller::v3::without_digest(&queued.octets),
+                        octets,
+                    ) =>
             {
                 Err(format!(
                     "node {node} sends another message {} of tunnel {tunnel} than its row holds",
@@ -63,6 +66,6 @@ impl Invariant for Acknowledged {
     }
 }
 
-fn same_but_nr(one: &[u8], other: &[u8]) -> bool {
+fn equal_except_nr(one: &[u8], other: &[u8]) -> bool {
     one.len() == other.len() && one[..NR.start] == other[..NR.start] && one[NR.end..] == other[NR.end..]
 }

@@ -55,14 +55,14 @@ impl Invariant for Addresses {
         }
         // A node that lags or restarts from an old disk reports the same assignment again.
         match self.seen.insert((address, key, row.created_ms)) {
-            true => self.given(world, key, row, address),
+            true => self.check_assignment(world, key, row, address),
             false => Ok(()),
         }
     }
 }
 
 impl Addresses {
-    fn given(
+    fn check_assignment(
         &mut self,
         world: &World,
         key: SessionIds,
@@ -85,7 +85,7 @@ impl Addresses {
             let has = theirs.is_some_and(|theirs| {
                 theirs.created_ms == before.created_ms && self::address(theirs) == Some(address)
             });
-            if has && process.standing().is_some() {
+            if has && process.route_preference().is_some() {
                 return Err(format!(
                     "{address} goes to session {}/{}, while a member still has it at {}/{} of another user",
                     key.0, key.1, before.key.0, before.key.1

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use super::Invariant;
-use crate::sim::{Billing, Fact, World};
+use crate::sim::{BillingEvent, Fact, World};
 
 /// For each node, the boot number of the process that is counting traffic.
 type Processes = BTreeMap<u64, u64>;
@@ -17,7 +17,7 @@ pub(super) struct Bills {
     /// Log index of the last membership change.
     members_since: u64,
     /// The state at the start of each counter query, keyed by node, session and whether it is for a Stop.
-    queries: BTreeMap<(u64, String, bool), Asked>,
+    queries: BTreeMap<(u64, String, bool), QuerySnapshot>,
     /// The check result of each proposed Stop, by session and byte count. It applies only if the table
     /// accepts that Stop.
     stops: BTreeMap<(String, u64), Result<(), String>>,
@@ -50,7 +50,7 @@ struct Record {
 }
 
 #[derive(Debug)]
-struct Asked {
+struct QuerySnapshot {
     account: Account,
     processes: Processes,
     members_since: u64,
@@ -61,7 +61,7 @@ impl Invariant for Bills {
 
     fn check(&mut self, world: &World, fact: &Fact) -> Result<(), String> {
         match fact {
-            Fact::Billing { node, what } => self.note(world, *node, what)?,
+            Fact::Billing { node, what } => self.handle_event(world, *node, what)?,
             Fact::Members { applied, .. } => self.members_since = self.members_since.max(*applied),
             Fact::Accounted {
                 id,
@@ -75,29 +75,29 @@ impl Invariant for Bills {
 }
 
 impl Bills {
-    fn note(&mut self, world: &World, node: u64, what: &Billing) -> Result<(), String> {
+    fn handle_event(&mut self, world: &World, node: u64, what: &BillingEvent) -> Result<(), String> {
         match what {
-            Billing::Began => {
+            BillingEvent::Began => {
                 self.processes
                     .extend(world.process(node).map(|process| (node, process.boot())));
                 self.accounts
                     .values_mut()
                     .for_each(|account| account.restart(node));
             }
-            Billing::Forwarded { id, octets } => {
+            BillingEvent::Forwarded { id, octets } => {
                 let account = self.account(id);
                 account.forwarded += octets;
                 *account.running.entry(node).or_default() += octets;
             }
-            Billing::Stored { id, by_node } => {
+            BillingEvent::Stored { id, by_node } => {
                 for (origin, octets) in by_node {
                     let stored = self.account(id).stored.entry((*origin, node)).or_default();
                     stored.now = stored.now.max(*octets);
                 }
             }
-            Billing::Asked { ids, is_for_stop } => {
+            BillingEvent::Asked { ids, is_for_stop } => {
                 for id in ids {
-                    let asked = Asked {
+                    let asked = QuerySnapshot {
                         account: self.account(id).clone(),
                         processes: self.processes.clone(),
                         members_since: self.members_since,
@@ -105,25 +105,27 @@ impl Bills {
                     self.queries.insert((node, id.clone(), *is_for_stop), asked);
                 }
             }
-            Billing::Interim { id, octets, heard } => {
-                let record = self.judge(world, (node, id.clone(), false), *octets, heard)?;
+            BillingEvent::Interim { id, octets, heard } => {
+                let record = self.check_record(world, (node, id.clone(), false), *octets, heard)?;
                 self.account(id).last = Some(record);
             }
-            Billing::Stop {
+            BillingEvent::Stop {
                 id,
                 octets,
                 heard,
                 closed,
             } => {
                 let key = (node, id.clone(), true);
-                let verdict = self.judge(world, key.clone(), *octets, heard).and_then(|record| {
-                    let due = self.queries[&key].account.due(&record.heard, closed);
-                    (*octets >= due).then_some(()).ok_or_else(|| {
+                let verdict = self
+                    .check_record(world, key.clone(), *octets, heard)
+                    .and_then(|record| {
+                        let due = self.queries[&key].account.minimum_for_stop(&record.heard, closed);
+                        (*octets >= due).then_some(()).ok_or_else(|| {
                         format!(
                             "node {node} bills {octets} bytes for {id}, but the nodes {heard:?} know of {due}"
                         )
                     })
-                });
+                    });
                 let known = self.stops.entry((id.clone(), *octets)).or_insert(verdict.clone());
                 *known = known.clone().or(verdict);
             }
@@ -132,7 +134,7 @@ impl Bills {
     }
 
     /// Runs the checks that apply to both Interim-Updates and Stops.
-    fn judge(
+    fn check_record(
         &self,
         world: &World,
         key: (u64, String, bool),
@@ -195,7 +197,7 @@ impl Account {
 
     /// Returns the minimum bytes of a Stop, if the processes in `heard` answered and the nodes in `closed`
     /// had closed the session.
-    fn due(&self, heard: &Processes, closed: &[u64]) -> u64 {
+    fn minimum_for_stop(&self, heard: &Processes, closed: &[u64]) -> u64 {
         let mut running = self.running.clone();
         running.retain(|node, _| heard.contains_key(node) && closed.contains(node));
         let mut due = running.clone();

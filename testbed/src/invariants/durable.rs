@@ -10,20 +10,20 @@ use super::Invariant;
 use crate::sim::{Fact, World};
 
 /// How long after a membership change a node may still act on entries that the previous members committed.
-const CHANGING: Duration = Duration::from_secs(5);
+const MEMBERSHIP_GRACE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(super) struct Durable {
     /// The highest index that was found on a quorum's disks.
     checked: u64,
     /// Recent memberships, oldest first. An entry may have been committed under an earlier one.
-    members: VecDeque<Known>,
+    members: VecDeque<MembershipRecord>,
     /// The highest applied index at which a membership was reported.
     told: u64,
 }
 
 #[derive(Debug)]
-struct Known {
+struct MembershipRecord {
     since: Duration,
     /// The applied index at which this membership was reported. The previous members may have committed
     /// entries up to it.
@@ -36,7 +36,7 @@ impl Invariant for Durable {
 
     fn check(&mut self, world: &World, fact: &Fact) -> Result<(), String> {
         if let Fact::Members { applied, members } = fact {
-            self.note(world.now(), *applied, members);
+            self.record_membership(world.now(), *applied, members);
         }
         let (Fact::Control { node, .. } | Fact::Frame { node, .. }) = fact else {
             return Ok(());
@@ -50,13 +50,14 @@ impl Invariant for Durable {
         }
         let now_so = replica.members();
         if self.members.is_empty() {
-            self.members.push_back(Known {
+            self.members.push_back(MembershipRecord {
                 since: Duration::ZERO,
                 applied: 0,
                 members: now_so.clone(),
             });
         }
-        let is_over = |next: &Known| world.now() > next.since + CHANGING && index > next.applied;
+        let is_over =
+            |next: &MembershipRecord| world.now() > next.since + MEMBERSHIP_GRACE && index > next.applied;
         while self.members.get(1).is_some_and(is_over) {
             self.members.pop_front();
         }
@@ -75,10 +76,10 @@ impl Invariant for Durable {
 
 impl Durable {
     /// Records a membership change. Ignores outdated reports from lagging nodes.
-    fn note(&mut self, now: Duration, applied: u64, members: &Members) {
+    fn record_membership(&mut self, now: Duration, applied: u64, members: &Members) {
         let is_new = self.members.back().is_none_or(|known| known.members != *members);
         if applied >= self.told && is_new {
-            self.members.push_back(Known {
+            self.members.push_back(MembershipRecord {
                 since: now,
                 applied,
                 members: members.clone(),

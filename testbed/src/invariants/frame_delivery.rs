@@ -4,9 +4,9 @@ use super::Invariant;
 use crate::sim::{Fact, World};
 
 #[derive(Debug, Default)]
-pub(super) struct Subscriber;
+pub(super) struct FrameDelivery;
 
-impl Invariant for Subscriber {
+impl Invariant for FrameDelivery {
     const NAME: &'static str = "subscriber";
 
     fn check(&mut self, _: &World, fact: &Fact) -> Result<(), String> {

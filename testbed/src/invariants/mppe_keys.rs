@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use holdfast_dataplane::mppe::Chain;
+use holdfast_dataplane::mppe::KeyChain;
 
 use super::Invariant;
 use crate::sim::{Fact, World};
@@ -14,9 +14,9 @@ const JUMP_MAX: u64 = 2_048;
 
 /// The used ranges of packet numbers, by start key.
 #[derive(Debug, Default)]
-pub(super) struct Keys(BTreeMap<Vec<u8>, Vec<Range<u64>>>);
+pub(super) struct MppeKeyUse(BTreeMap<Vec<u8>, Vec<Range<u64>>>);
 
-impl Invariant for Keys {
+impl Invariant for MppeKeyUse {
     const NAME: &'static str = "keys";
 
     fn check(&mut self, _: &World, fact: &Fact) -> Result<(), String> {
@@ -27,8 +27,8 @@ impl Invariant for Keys {
     }
 }
 
-impl Keys {
-    fn add(&mut self, from: &Chain, until: u64) -> Result<(), String> {
+impl MppeKeyUse {
+    fn add(&mut self, from: &KeyChain, until: u64) -> Result<(), String> {
         let (used, new) = (
             self.0.entry(from.to_bytes()[..16].to_vec()).or_default(),
             from.next()..until,
@@ -54,9 +54,9 @@ mod tests {
 
     #[test]
     fn a_reused_key_and_a_long_jump_are_violations() {
-        let mut keys = Keys::default();
+        let mut keys = MppeKeyUse::default();
         let mut add = |start, from, until| {
-            let mut chain = Chain::new(&[start; 16]);
+            let mut chain = KeyChain::new(&[start; 16]);
             chain.advance_to(from);
             keys.add(&chain, until).is_ok()
         };

@@ -4,9 +4,9 @@ use super::Invariant;
 use crate::sim::{Fact, World};
 
 #[derive(Debug, Default)]
-pub(super) struct Alive;
+pub(super) struct NoUnexpectedExit;
 
-impl Invariant for Alive {
+impl Invariant for NoUnexpectedExit {
     const NAME: &'static str = "alive";
 
     fn check(&mut self, _: &World, fact: &Fact) -> Result<(), String> {

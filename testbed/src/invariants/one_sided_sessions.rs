@@ -11,28 +11,28 @@ use holdfast_cluster::Life;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_protocol::SessionIds;
 
-use super::{AUDIT, Invariant};
+use super::{AUDIT_DURATION, Invariant};
 use crate::sim::{Fact, World};
 
 /// A LAC whose StopCCN was lost keeps acknowledging for 31 s. The next HELLO follows within 20 s, and times
 /// out after another 31 s.
-const LONGEST: Duration = Duration::from_secs(95);
+const MAX_ONE_SIDED_TIME: Duration = Duration::from_secs(95);
 /// How often the two sides are compared.
-const LOOK: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
-pub(super) struct HalfDead {
+pub(super) struct OneSidedSessions {
     looked: Duration,
     /// The sessions that exist on only one side, with the tunnel's generation and the accumulated time.
     halves: BTreeMap<SessionIds, (Life, Duration)>,
 }
 
-impl Invariant for HalfDead {
+impl Invariant for OneSidedSessions {
     const NAME: &'static str = "half-dead";
 
     fn check(&mut self, world: &World, fact: &Fact) -> Result<(), String> {
         let passed = world.now().saturating_sub(self.looked);
-        if !matches!(fact, Fact::Turn { .. }) || passed < LOOK {
+        if !matches!(fact, Fact::Turn { .. }) || passed < CHECK_INTERVAL {
             return Ok(());
         }
         self.looked = world.now();
@@ -64,7 +64,9 @@ impl Invariant for HalfDead {
             )
         });
         self.halves = halves.collect();
-        let longest = |ids: &SessionIds| LONGEST + AUDIT * u32::from(world.discarded().contains(&ids.0));
+        let longest = |ids: &SessionIds| {
+            MAX_ONE_SIDED_TIME + AUDIT_DURATION * u32::from(world.discarded().contains(&ids.0))
+        };
         match self.halves.iter().find(|(ids, (_, time))| *time > longest(ids)) {
             None => Ok(()),
             Some(((tunnel, session), _)) => {
@@ -73,7 +75,7 @@ impl Invariant for HalfDead {
                     false => "its subscriber is online and has no open row",
                 };
                 Err(format!(
-                    "session {tunnel}/{session} is half dead for {LONGEST:?}: {side}"
+                    "session {tunnel}/{session} is half dead for {MAX_ONE_SIDED_TIME:?}: {side}"
                 ))
             }
         }

@@ -13,13 +13,13 @@ use super::Invariant;
 use crate::sim::{Fact, World};
 
 #[derive(Debug, Default)]
-pub(super) struct Opened {
+pub(super) struct OpenRows {
     /// The address of every row that has been open. IDs are reused only after a hold-down.
     opened: BTreeMap<SessionIds, Ipv4Addr>,
     granted: BTreeSet<(SessionIds, Ipv4Addr)>,
 }
 
-impl Invariant for Opened {
+impl Invariant for OpenRows {
     const NAME: &'static str = "opened";
 
     fn check(&mut self, world: &World, fact: &Fact) -> Result<(), String> {
@@ -43,7 +43,7 @@ impl Invariant for Opened {
                     },
                 ..
             } => match SessionKind::of(row) {
-                SessionKind::Terminated => self.row_opens((*tunnel, *session), row),
+                SessionKind::Terminated => self.check_open_row((*tunnel, *session), row),
                 SessionKind::Switched(_) | SessionKind::Site(_) | SessionKind::Ethernet => Ok(()),
             },
             // A switched session gets its address from the next LNS.
@@ -65,8 +65,8 @@ impl Invariant for Opened {
     }
 }
 
-impl Opened {
-    fn row_opens(&mut self, key: SessionIds, row: &SessionRow) -> Result<(), String> {
+impl OpenRows {
+    fn check_open_row(&mut self, key: SessionIds, row: &SessionRow) -> Result<(), String> {
         let address = row
             .ppp
             .as_ref()

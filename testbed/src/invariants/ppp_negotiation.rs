@@ -23,18 +23,18 @@ const CONFIGURE_ACK: u8 = 2;
 const TERMINATE_ACK: u8 = 6;
 
 #[derive(Debug, Default)]
-pub(super) struct Negotiated {
+pub(super) struct PppNegotiation {
     /// All versions of each session's row.
     past: BTreeMap<SessionIds, Vec<Arc<SessionRow>>>,
 }
 
-impl Invariant for Negotiated {
+impl Invariant for PppNegotiation {
     const NAME: &'static str = "negotiated";
 
     fn check(&mut self, _: &World, fact: &Fact) -> Result<(), String> {
         match fact {
             Fact::Effect { effect, .. } => {
-                self.note(effect);
+                self.record_row(effect);
                 Ok(())
             }
             Fact::Frame {
@@ -73,8 +73,8 @@ impl Invariant for Negotiated {
     }
 }
 
-impl Negotiated {
-    fn note(&mut self, effect: &Effect) {
+impl PppNegotiation {
+    fn record_row(&mut self, effect: &Effect) {
         match effect {
             Effect::SessionChanged {
                 tunnel, session, row, ..

@@ -9,18 +9,18 @@ use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_protocol::{SessionId, TunnelId};
 
 use super::Invariant;
-use crate::sim::{Fact, World, is_of_radius};
+use crate::sim::{Fact, World, is_radius_user};
 
 /// Identifies a session uniquely, although tunnel and session IDs are reused.
 type Identity = (TunnelId, SessionId, u64, u32);
 
 #[derive(Debug, Default)]
-pub(super) struct Judged {
+pub(super) struct RadiusAuthorization {
     /// For each Accept, by Class: its user and the session that it authorized.
     accepts: BTreeMap<Vec<u8>, (Vec<u8>, Option<Identity>)>,
 }
 
-impl Invariant for Judged {
+impl Invariant for RadiusAuthorization {
     const NAME: &'static str = "judged";
 
     fn check(&mut self, world: &World, fact: &Fact) -> Result<(), String> {
@@ -37,19 +37,24 @@ impl Invariant for Judged {
                 ..
             } if row.is_open() && SessionKind::of(row).has_subscriber() => {
                 let identity = (*tunnel, *session, row.created_ms, row.call_serial);
-                self.is_online(world, identity, row)
+                self.check_open_session(world, identity, row)
             }
             _ => Ok(()),
         }
     }
 }
 
-impl Judged {
-    fn is_online(&mut self, world: &World, session: Identity, row: &SessionRow) -> Result<(), String> {
+impl RadiusAuthorization {
+    fn check_open_session(
+        &mut self,
+        world: &World,
+        session: Identity,
+        row: &SessionRow,
+    ) -> Result<(), String> {
         let Some(ppp) = &row.ppp else { return Ok(()) };
         let classes = &ppp.classes;
         let (tunnel, id, ..) = session;
-        if !(world.has_radius() && is_of_radius(&ppp.user)) {
+        if !(world.has_radius() && is_radius_user(&ppp.user)) {
             return match classes.is_empty() {
                 true => Ok(()),
                 false => Err(format!(

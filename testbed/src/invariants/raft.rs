@@ -6,8 +6,8 @@ use super::Invariant;
 use crate::sim::{Fact, World};
 
 /// Digests are compared at indexes that are multiples of this: a digest reads the whole table.
-const EVERY: u64 = 16;
-const REMEMBERED: usize = 256;
+const DIGEST_INTERVAL: u64 = 16;
+const MAX_STORED_DIGESTS: usize = 256;
 
 #[derive(Debug, Default)]
 pub(super) struct Raft {
@@ -38,12 +38,12 @@ impl Invariant for Raft {
         let table = process.replica().table();
         let applied = table.applied();
         let seen = (process.boot(), applied);
-        if !applied.is_multiple_of(EVERY) || self.read.insert(*node, seen) == Some(seen) {
+        if !applied.is_multiple_of(DIGEST_INTERVAL) || self.read.insert(*node, seen) == Some(seen) {
             return Ok(());
         }
         let digest = table.digest();
         let (other, expected) = *self.digests.entry(applied).or_insert((*node, digest));
-        if self.digests.len() > REMEMBERED {
+        if self.digests.len() > MAX_STORED_DIGESTS {
             self.digests.pop_first();
         }
         match digest == expected {

@@ -14,24 +14,24 @@ use holdfast_protocol::Group;
 use super::Invariant;
 use crate::sim::{Fact, World};
 
-const LOOK: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a degraded node may keep its groups and traffic.
-const PATIENCE: Duration = Duration::from_secs(3);
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long another node must have reached both the LACs and the core to count as reliable.
-const SURE: Duration = Duration::from_secs(8);
+const RELIABLE_AFTER: Duration = Duration::from_secs(8);
 /// How long the leader and the connections between members must have been stable.
-const SETTLED: Duration = Duration::from_secs(3);
+const STABLE_AFTER: Duration = Duration::from_secs(3);
 /// How long established tunnels must have existed. Without them, a node has no LAC to reach.
-const PEOPLED: Duration = Duration::from_secs(20);
+const MIN_TUNNEL_TIME: Duration = Duration::from_secs(20);
 /// Maximum age of the leader's information: one poll interval plus the failure timeout.
-const LATE: Duration = Duration::from_millis(600);
+const MAX_REPORT_AGE: Duration = Duration::from_millis(600);
 /// A route that is missing for longer than this counts as lost.
-const LOST: Duration = Duration::from_millis(1_100);
+const ROUTE_LOST_AFTER: Duration = Duration::from_millis(1_100);
 /// A lost route is trusted again only after it has been back for this long.
-const BACK: Duration = Duration::from_millis(5_700);
+const ROUTE_HOLD_DOWN: Duration = Duration::from_millis(5_700);
 
 #[derive(Debug, Default)]
-pub(super) struct Ways {
+pub(super) struct DegradedHandover {
     looked: Duration,
     /// The leader, its term, and when it was first seen.
     leader: Option<(u64, u64, Duration)>,
@@ -41,43 +41,45 @@ pub(super) struct Ways {
     overdue: BTreeMap<u64, Duration>,
 }
 
-impl Invariant for Ways {
+impl Invariant for DegradedHandover {
     const NAME: &'static str = "ways";
 
     fn check(&mut self, world: &World, fact: &Fact) -> Result<(), String> {
         match fact {
-            Fact::StepsAside { node, from, heirs } => self.goes_to_the_better(world, *node, *from, heirs),
-            Fact::Turn { .. } if self.looked + LOOK <= world.now() => self.look(world),
+            Fact::StepsAside { node, from, heirs } => self.check_handover_targets(world, *node, *from, heirs),
+            Fact::Turn { .. } if self.looked + CHECK_INTERVAL <= world.now() => {
+                self.check_degraded_nodes(world)
+            }
             _ => Ok(()),
         }
     }
 }
 
-impl Ways {
-    fn look(&mut self, world: &World) -> Result<(), String> {
+impl DegradedHandover {
+    fn check_degraded_nodes(&mut self, world: &World) -> Result<(), String> {
         let (now, passed) = (world.now(), world.now().saturating_sub(self.looked));
         self.looked = now;
-        self.note_leader(world);
-        self.note_tunnels(world);
+        self.track_leader(world);
+        self.track_tunnels(world);
         if world.has_all_links() {
             self.overdue.clear();
             return Ok(());
         }
-        let should_give_way = self.should_give_way(world);
+        let should_give_way = self.overdue_nodes(world);
         self.overdue.retain(|node, _| should_give_way.contains_key(node));
         for (node, what) in should_give_way {
             let overdue = self.overdue.entry(node).or_default();
             *overdue += passed;
-            if *overdue > PATIENCE {
+            if *overdue > HANDOVER_TIMEOUT {
                 return Err(format!(
-                    "node {node} has lost a way for {PATIENCE:?} and still {what}"
+                    "node {node} has lost a way for {HANDOVER_TIMEOUT:?} and still {what}"
                 ));
             }
         }
         Ok(())
     }
 
-    fn note_leader(&mut self, world: &World) {
+    fn track_leader(&mut self, world: &World) {
         let leads = world.leader().and_then(|leader| {
             let term = world.process(leader)?.replica().leadership().term;
             Some((leader, term))
@@ -88,7 +90,7 @@ impl Ways {
         self.leader = known.or(leads.map(|(leader, term)| (leader, term, world.now())));
     }
 
-    fn note_tunnels(&mut self, world: &World) {
+    fn track_tunnels(&mut self, world: &World) {
         let mut tunnels = world
             .furthest_table()
             .into_iter()
@@ -97,16 +99,17 @@ impl Ways {
         self.peopled_since = peopled.then(|| self.peopled_since.unwrap_or(world.now()));
     }
 
-    fn is_peopled(&self, now: Duration) -> bool {
-        self.peopled_since.is_some_and(|since| since + PEOPLED < now)
+    fn has_lasting_tunnels(&self, now: Duration) -> bool {
+        self.peopled_since
+            .is_some_and(|since| since + MIN_TUNNEL_TIME < now)
     }
 
     /// Returns the degraded nodes that should have handed over, each with a description of what it still
     /// does.
-    fn should_give_way(&self, world: &World) -> BTreeMap<u64, &'static str> {
+    fn overdue_nodes(&self, world: &World) -> BTreeMap<u64, &'static str> {
         let now = world.now();
-        let settled = |since: Option<Duration>| since.is_some_and(|since| since + SETTLED < now);
-        let in_touch = |one, other| one == other || settled(world.in_touch_since(one, other));
+        let settled = |since: Option<Duration>| since.is_some_and(|since| since + STABLE_AFTER < now);
+        let in_touch = |one, other| one == other || settled(world.connected_since(one, other));
         let members = world.members();
         let Some((leader, ..)) = self.leader.filter(|(.., since)| settled(Some(*since))) else {
             return BTreeMap::new();
@@ -115,18 +118,21 @@ impl Ways {
             let reached = voters.iter().filter(|voter| in_touch(leader, voter.get()));
             voters.is_empty() || reached.count() * 2 > voters.len()
         };
-        if !self.is_peopled(now) || !reaches_quorum(&members.voters) || !reaches_quorum(&members.outgoing) {
+        if !self.has_lasting_tunnels(now)
+            || !reaches_quorum(&members.voters)
+            || !reaches_quorum(&members.outgoing)
+        {
             return BTreeMap::new();
         }
         let owners = || world.machines().filter(|machine| world.may_own(machine));
         let best: Vec<u64> = owners()
             .filter(|machine| {
                 let is_sure = world
-                    .has_both_since(machine.id())
-                    .is_some_and(|since| since + SURE < now);
+                    .has_both_routes_since(machine.id())
+                    .is_some_and(|since| since + RELIABLE_AFTER < now);
                 let is_ready = machine
                     .process()
-                    .is_some_and(|process| process.standing().is_some());
+                    .is_some_and(|process| process.route_preference().is_some());
                 let is_member = members.voters.contains(&NodeId::new(machine.id()));
                 is_sure && is_ready && is_member && in_touch(leader, machine.id())
             })
@@ -138,7 +144,11 @@ impl Ways {
             let of = |group| table.is_some_and(|table| table.ownership(group).owner == NodeId::new(node));
             Group::all().any(of)
         };
-        let lacking = owners().filter(|machine| world.lacks_since(machine).is_some_and(|since| since < now));
+        let lacking = owners().filter(|machine| {
+            world
+                .route_missing_since(machine)
+                .is_some_and(|since| since < now)
+        });
         let does = lacking.filter_map(|machine| {
             let node = machine.id();
             let what = match () {
@@ -155,17 +165,29 @@ impl Ways {
     }
 
     /// Checks that the leader moves a running node's groups only to nodes with reliably better reachability.
-    fn goes_to_the_better(&self, world: &World, leader: u64, from: u64, heirs: &[u64]) -> Result<(), String> {
+    fn check_handover_targets(
+        &self,
+        world: &World,
+        leader: u64,
+        from: u64,
+        heirs: &[u64],
+    ) -> Result<(), String> {
         let now = world.now();
         let is_steady = |node: &u64| {
-            let steady = world.in_touch_since(leader, *node);
-            steady.is_some_and(|since| since + SETTLED < now)
+            let steady = world.connected_since(leader, *node);
+            steady.is_some_and(|since| since + STABLE_AFTER < now)
         };
-        if !self.is_peopled(now) || !is_steady(&from) {
+        if !self.has_lasting_tunnels(now) || !is_steady(&from) {
             return Ok(());
         }
-        let (worst, _) = world.extents(from, LATE, LOST, BACK);
-        let no_better = |heir: &&u64| is_steady(heir) && world.extents(**heir, LATE, LOST, BACK).1 <= worst;
+        let (worst, _) = world.reachability_bounds(from, MAX_REPORT_AGE, ROUTE_LOST_AFTER, ROUTE_HOLD_DOWN);
+        let no_better = |heir: &&u64| {
+            is_steady(heir)
+                && world
+                    .reachability_bounds(**heir, MAX_REPORT_AGE, ROUTE_LOST_AFTER, ROUTE_HOLD_DOWN)
+                    .1
+                    <= worst
+        };
         match heirs.iter().find(no_better) {
             None => Ok(()),
             Some(heir) => Err(format!(

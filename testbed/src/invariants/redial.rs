@@ -12,7 +12,7 @@ use crate::sim::{Fact, World};
 /// fault are a violation.
 const REFUSALS_MAX: u64 = 3;
 /// How long after a fault a call may still be refused because of it.
-const AFTERMATH: Duration = Duration::from_secs(6);
+const FAULT_GRACE: Duration = Duration::from_secs(6);
 
 #[derive(Debug, Default)]
 pub(super) struct Redial {
@@ -25,7 +25,7 @@ impl Invariant for Redial {
 
     fn check(&mut self, world: &World, _: &Fact) -> Result<(), String> {
         let refused = world.metrics.get(Counter::AuthSessionLimit);
-        if refused > self.before && !world.was_calm(world.now().saturating_sub(AFTERMATH), world.now()) {
+        if refused > self.before && !world.was_calm(world.now().saturating_sub(FAULT_GRACE), world.now()) {
             self.before = refused;
         }
         match refused - self.before {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use holdfast_cluster::Effect;
 use holdfast_cluster::records::{SessionRow, TunnelRow};
-use holdfast_lns::ride_through::gap::DOUBT;
+use holdfast_lns::ride_through::gap::DOUBT_TIMEOUT;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::{SessionIds, TunnelId};
@@ -17,10 +17,10 @@ use crate::sim::{CallNumber, Fact, World};
 
 /// Time by which the echo audit has ended every unresponsive session: up to one interval, then five echoes 30
 /// seconds apart.
-pub const AUDIT: Duration = Duration::from_secs(200);
+pub const AUDIT_DURATION: Duration = Duration::from_secs(200);
 
 /// A LAC retransmits a message for the first time after one second.
-const RETRANSMITTED: Duration = Duration::from_secs(1);
+const FIRST_RETRANSMISSION: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(super) struct RideThrough {
@@ -76,7 +76,10 @@ impl Invariant for RideThrough {
                 effect: Effect::TunnelChanged { tunnel, row },
                 ..
             } => {
-                self.tunnels.entry(*tunnel).or_default().follow(world.now(), row);
+                self.tunnels
+                    .entry(*tunnel)
+                    .or_default()
+                    .track_row(world.now(), row);
                 Ok(())
             }
             _ => Ok(()),
@@ -110,13 +113,13 @@ impl RideThrough {
         };
         if lac
             .waiting_since()
-            .is_none_or(|since| world.now() < since + RETRANSMITTED)
+            .is_none_or(|since| world.now() < since + FIRST_RETRANSMISSION)
         {
             return Err(format!(
                 "tunnel {id} skips a message that its LAC has not retransmitted yet"
             ));
         }
-        let from = tunnel.in_order_at.saturating_sub(2 * DOUBT);
+        let from = tunnel.in_order_at.saturating_sub(2 * DOUBT_TIMEOUT);
         match tunnel.restored_at >= from || !world.was_calm(from, world.now()) {
             true => Ok(()),
             false => Err(format!("tunnel {id} skips a message although it is not in doubt")),
@@ -126,7 +129,7 @@ impl RideThrough {
 
 impl Tunnel {
     /// Tracks a tunnel's row. Every node reports each revision, so older ones are ignored.
-    fn follow(&mut self, now: Duration, row: &TunnelRow) {
+    fn track_row(&mut self, now: Duration, row: &TunnelRow) {
         if (row.created_ms, row.revision) < self.newest {
             return;
         }

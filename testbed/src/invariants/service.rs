@@ -28,7 +28,7 @@ pub fn new_calls(world: &World, lac: usize) -> Result<(), Violation> {
 ///
 /// # Errors
 /// Describes the first LAC with an offline subscriber.
-pub fn everybody(world: &World) -> Result<(), Violation> {
+pub fn all_online(world: &World) -> Result<(), Violation> {
     match world.lacs().iter().find(|lac| !lac.all_up()) {
         None => Ok(()),
         Some(lac) => Err(Violation {
@@ -45,8 +45,8 @@ pub fn everybody(world: &World) -> Result<(), Violation> {
 ///
 /// # Errors
 /// The first site that does not.
-pub fn lines(world: &World) -> Result<(), Violation> {
-    let mut lines = world.far().iter().filter(|far| far.is_of_line());
+pub fn sites_up(world: &World) -> Result<(), Violation> {
+    let mut lines = world.remote_lnss().iter().filter(|far| far.is_site_peer());
     match lines.find(|far| far.links_up() != 1) {
         None => Ok(()),
         Some(far) => Err(Violation {
@@ -64,7 +64,7 @@ pub fn lines(world: &World) -> Result<(), Violation> {
 ///
 /// # Errors
 /// The differences.
-pub fn rows_are_clients(world: &World) -> Result<(), Violation> {
+pub fn rows_match_subscribers(world: &World) -> Result<(), Violation> {
     let online: BTreeSet<_> = world
         .lacs()
         .iter()
@@ -100,11 +100,11 @@ pub fn rows_are_clients(world: &World) -> Result<(), Violation> {
 ///
 /// # Errors
 /// A node with a pending request.
-pub fn orders(world: &World) -> Result<(), Violation> {
+pub fn no_pending_coa(world: &World) -> Result<(), Violation> {
     let waits = |machine: &&Machine| {
         machine
             .process()
-            .is_some_and(|process| process.pending_orders() > 0)
+            .is_some_and(|process| process.pending_coa_requests() > 0)
     };
     match world.machines().find(waits) {
         None => Ok(()),
@@ -122,7 +122,7 @@ pub fn orders(world: &World) -> Result<(), Violation> {
 ///
 /// # Errors
 /// A session that has none.
-pub fn engines(world: &World) -> Result<(), Violation> {
+pub fn sessions_have_engines(world: &World) -> Result<(), Violation> {
     let mut processes = world.machines().filter_map(Machine::process);
     match processes.find_map(|process| process.unattended_session()) {
         None => Ok(()),

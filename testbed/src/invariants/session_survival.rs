@@ -10,21 +10,21 @@ use holdfast_cluster::Effect;
 use holdfast_cluster::records::{TunnelRow, TunnelState};
 
 use super::Invariant;
-use crate::sim::{CallNumber, Fact, Loss, World, remote_lns};
+use crate::sim::{CallNumber, Fact, LossReason, World, remote_lns};
 
 /// How long a LAC retransmits before it gives up: 1, 2, 4, 8, 8 and 8 s.
-const CYCLE: Duration = Duration::from_secs(31);
+const RETRANSMIT_CYCLE: Duration = Duration::from_secs(31);
 /// A LAC retransmits at least every 8 s, so it must get a reply during a fault-free period of this length.
-const CALM: Duration = Duration::from_secs(10);
+const FAULT_FREE_TIME: Duration = Duration::from_secs(10);
 /// The required fault-free period on a lossy network.
-const CALM_LOSSY: Duration = Duration::from_secs(26);
+const FAULT_FREE_TIME_LOSSY: Duration = Duration::from_secs(26);
 /// The longest HELLO interval of any node, LAC or remote LNS.
 const LONGEST_HELLO: Duration = Duration::from_secs(20);
 /// Maximum round-trip time of an echo.
 const ROUND_TRIP: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
-pub(super) struct Kept {
+pub(super) struct SessionSurvival {
     /// For each peer, when one side last gave up a tunnel or link legitimately. The other side detects that
     /// later.
     given_up: BTreeMap<usize, Duration>,
@@ -34,19 +34,19 @@ pub(super) struct Kept {
     discarded_at: Option<Duration>,
 }
 
-impl Kept {
+impl SessionSurvival {
     fn may_give_up(&self, world: &World) -> bool {
         // A skip over discarded messages needs three copies of a message, and a fault may have left the peer
         // fewer retransmissions.
         let needs_skip = self
             .discarded_at
-            .is_some_and(|at| world.now() < at + LONGEST_HELLO + 2 * CYCLE);
+            .is_some_and(|at| world.now() < at + LONGEST_HELLO + 2 * RETRANSMIT_CYCLE);
         let enough = match () {
-            () if needs_skip => CYCLE,
-            () if world.is_lossy() => CALM_LOSSY,
-            () => CALM,
+            () if needs_skip => RETRANSMIT_CYCLE,
+            () if world.is_lossy() => FAULT_FREE_TIME_LOSSY,
+            () => FAULT_FREE_TIME,
         };
-        world.longest_calm(CYCLE) < enough
+        world.longest_calm(RETRANSMIT_CYCLE) < enough
     }
 
     fn note_given_up(&mut self, peer: usize, at: Duration) {
@@ -55,7 +55,7 @@ impl Kept {
     }
 }
 
-impl Invariant for Kept {
+impl Invariant for SessionSurvival {
     const NAME: &'static str = "kept";
 
     fn check(&mut self, world: &World, fact: &Fact) -> Result<(), String> {
@@ -74,18 +74,21 @@ impl Invariant for Kept {
                 Ok(())
             }
             Fact::EchoesLost { line } if each_echo_met_a_fault(world) => {
-                self.note_given_up(far_end(*line), world.now());
+                self.note_given_up(remote_lns_index(*line), world.now());
                 Ok(())
             }
             // The remote LNS keeps acknowledging for a while, so the cluster detects the loss that much
             // later.
             Fact::FarGaveUp { line } if self.may_give_up(world) => {
-                self.note_given_up(far_end(*line), world.now() + remote_lns::MOURNING);
+                self.note_given_up(
+                    remote_lns_index(*line),
+                    world.now() + remote_lns::CLOSED_TUNNEL_LINGER,
+                );
                 Ok(())
             }
             Fact::TunnelLost {
                 lac,
-                loss: Loss::GaveUp,
+                loss: LossReason::GaveUp,
                 ..
             } if world.lacs()[*lac]
                 .tunnel()
@@ -112,29 +115,31 @@ impl Invariant for Kept {
                 Ok(())
             }
             Fact::ClientDown { lac, serial, loss } => match loss {
-                Loss::Terminated | Loss::Cleared(_) if self.disconnected.contains(serial) => Ok(()),
-                Loss::Wanted => Ok(()),
-                Loss::GaveUp if self.may_give_up(world) || knew(lac) => Ok(()),
+                LossReason::Terminated | LossReason::Cleared(_) if self.disconnected.contains(serial) => {
+                    Ok(())
+                }
+                LossReason::Wanted => Ok(()),
+                LossReason::GaveUp if self.may_give_up(world) || knew(lac) => Ok(()),
                 // A switched session ends when its call to the next LNS is lost.
-                Loss::Cleared(_)
-                    if world
-                        .next_lns(*lac)
-                        .is_some_and(|next| self.may_give_up(world) || knew(&far_end(next.line))) =>
+                LossReason::Cleared(_)
+                    if world.next_lns(*lac).is_some_and(|next| {
+                        self.may_give_up(world) || knew(&remote_lns_index(next.line))
+                    }) =>
                 {
                     Ok(())
                 }
                 _ => Err(format!("call {serial} of LAC {lac} is lost: {loss:?}")),
             },
             // Either end may have given up first.
-            Fact::LineDown { line, loss } if !self.may_give_up(world) && !knew(&far_end(*line)) => {
+            Fact::LineDown { line, loss } if !self.may_give_up(world) && !knew(&remote_lns_index(*line)) => {
                 Err(format!("line {line} is lost: {loss:?}"))
             }
             Fact::TunnelLost {
                 lac,
-                loss: Loss::GaveUp,
+                loss: LossReason::GaveUp,
                 ..
             } if !self.may_give_up(world) && !knew(lac) => Err(format!(
-                "LAC {lac} got no answer for {CYCLE:?}, although all was well"
+                "LAC {lac} got no answer for {RETRANSMIT_CYCLE:?}, although all was well"
             )),
             _ => Ok(()),
         }
@@ -143,7 +148,7 @@ impl Invariant for Kept {
 
 /// An idle peer notices that its tunnel was given up only when its next HELLO gets no answer.
 fn may_be_unnoticed(given_up_at: Duration, world: &World) -> bool {
-    given_up_at + LONGEST_HELLO + CYCLE + ROUND_TRIP > world.now()
+    given_up_at + LONGEST_HELLO + RETRANSMIT_CYCLE + ROUND_TRIP > world.now()
 }
 
 /// Returns the index of a tunnel's LAC, which is the last octet of its address.
@@ -155,7 +160,7 @@ fn lac_of(row: &TunnelRow) -> Option<usize> {
 }
 
 /// Returns the peer index of a site's remote LNS. As for LACs, it is the last octet of the address.
-fn far_end(line: usize) -> usize {
+fn remote_lns_index(line: usize) -> usize {
     match remote_lns::address(line).ip() {
         IpAddr::V4(address) => address.octets()[3].into(),
         IpAddr::V6(_) => line,

@@ -25,7 +25,7 @@ impl Invariant for Trunk {
 
     fn check(&mut self, world: &World, fact: &Fact) -> Result<(), String> {
         match fact {
-            Fact::Turn { .. } => (1..=world.cables().pseudowires)
+            Fact::Turn { .. } => (1..=world.trunk_schedule().pseudowires)
                 .filter_map(Vlan::new)
                 .try_for_each(|vlan| self.check_vlan(world, vlan)),
             // Two nodes can each create a session before either sees the other's.
@@ -54,7 +54,7 @@ impl Trunk {
             return Err(format!("the nodes {one} and {other} both use {vlan:?}"));
         }
         let served = self.0.entry(vlan).or_default();
-        if user.is_some_and(|node| !world.cables().is_pulled(node, now)) || now < RECOVERY {
+        if user.is_some_and(|node| !world.trunk_schedule().is_unplugged(node, now)) || now < RECOVERY {
             *served = now;
         }
         match now - *served > GAP_MAX && world.longest_calm(RECOVERY) >= RECOVERY {

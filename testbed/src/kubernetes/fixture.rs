@@ -3,38 +3,38 @@
 
 use std::time::{Duration, Instant};
 
-use holdfast_host::command::own_program;
+use holdfast_host::command::current_executable;
 use holdfast_host::{Error, Result};
 use holdfast_lab::load_generator::{Command, Plan, Simulator};
 
-use super::Place;
-use super::isp_network::{ANYCAST, CORE, LAC, LACS, Outside};
-use super::release::{PASSWORD, Release, SECRET};
+use super::ClusterAccess;
+use super::isp_network::{ANYCAST, CORE, IspNetwork, LAC, LACS};
+use super::release::{HelmRelease, PASSWORD, SECRET};
 
-const DIAL: Duration = Duration::from_secs(60);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout of the liveness check after each operation.
-const CHECK: Duration = Duration::from_secs(35);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(35);
 /// Extra observation time after an operation, to catch delayed effects.
-const AFTER: Duration = Duration::from_secs(3);
+const OBSERVATION_TIME: Duration = Duration::from_secs(3);
 const TUNNELS: u32 = 20;
 const PING_MS: u64 = 20;
 
 /// An installed chart with its network and subscribers.
 #[derive(Debug)]
-pub struct Stage {
+pub struct ChartFixture {
     simulator: Simulator,
-    pub release: Release,
+    pub release: HelmRelease,
     pub destroy: Option<String>,
     /// Must be dropped after the simulator, which runs in its namespace.
-    _outside: Outside,
+    _outside: IspNetwork,
     /// Sessions lost and renegotiated before the current operation.
     before: (u64, u64),
-    seen: Vec<Seen>,
+    seen: Vec<OperationResult>,
 }
 
 /// The effect of one operation on the subscribers.
 #[derive(Clone, Debug)]
-pub struct Seen {
+pub struct OperationResult {
     pub what: String,
     /// Sessions that were lost or are unresponsive.
     pub lost: u64,
@@ -43,18 +43,18 @@ pub struct Seen {
     pub seconds: f64,
 }
 
-impl Seen {
+impl OperationResult {
     /// Whether no session was lost or renegotiated. A traffic gap is allowed.
-    pub fn is_nothing(&self) -> bool {
+    pub fn is_undisturbed(&self) -> bool {
         self.lost == 0 && self.renegotiated == 0
     }
 }
 
-impl Stage {
+impl ChartFixture {
     /// Installs the chart and has all subscribers dial in.
-    pub fn open(mut release: Release, place: &Place, sessions: u32) -> Result<Self> {
+    pub fn open(mut release: HelmRelease, place: &ClusterAccess, sessions: u32) -> Result<Self> {
         let nodes: Vec<_> = release.nodes.values().copied().collect();
-        let outside = Outside::build(&place.router, &nodes)?;
+        let outside = IspNetwork::build(&place.router, &nodes)?;
         let begun = Instant::now();
         release.install(outside.router)?;
         release.settle(3)?;
@@ -71,11 +71,13 @@ impl Stage {
             ..Plan::default()
         };
         let mut simulator =
-            Simulator::spawn_by(outside.lac.command(own_program()), &plan).map_err(Error::unmet)?;
+            Simulator::spawn_by(outside.lac.command(current_executable()), &plan).map_err(Error::unmet)?;
         simulator.dial(sessions, Some(50)).map_err(Error::unmet)?;
         let all = u64::from(sessions);
         simulator
-            .wait_until("all sessions up", DIAL, |report| report.sessions_open == all)
+            .wait_until("all sessions up", DIAL_TIMEOUT, |report| {
+                report.sessions_open == all
+            })
             .map_err(Error::unmet)?;
         let ping = Command::Ping {
             interval_ms: PING_MS,
@@ -83,7 +85,7 @@ impl Stage {
             fast_sessions: 0,
             fast_interval_us: 0,
         };
-        simulator.ask(&ping).map_err(Error::unmet)?;
+        simulator.request(&ping).map_err(Error::unmet)?;
         let mut stage = Self {
             simulator,
             release,
@@ -96,26 +98,26 @@ impl Stage {
             "installed, and {sessions} subscribers are in: {} s",
             begun.elapsed().as_secs()
         );
-        stage.watch("nothing, for comparison", |_| {
-            std::thread::sleep(AFTER);
+        stage.measure("nothing, for comparison", |_| {
+            std::thread::sleep(OBSERVATION_TIME);
             Ok(())
         })?;
         Ok(stage)
     }
 
     /// Runs an operation and records its effect on the subscribers.
-    pub fn watch(&mut self, what: &str, action: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
+    pub fn measure(&mut self, what: &str, action: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
         let begun = Instant::now();
-        self.simulator.ask(&Command::Mark).map_err(Error::unmet)?;
+        self.simulator.request(&Command::Mark).map_err(Error::unmet)?;
         action(self)?;
         let seconds = begun.elapsed().as_secs_f64();
-        std::thread::sleep(AFTER);
+        std::thread::sleep(OBSERVATION_TIME);
         let report = self.simulator.report().map_err(Error::unmet)?;
         let since = report.since_mark.clone().unwrap_or_default();
-        let checked = self.simulator.check(CHECK).map_err(Error::unmet)?;
+        let checked = self.simulator.check(CHECK_TIMEOUT).map_err(Error::unmet)?;
         let (lost, renegotiated) = self.before;
         self.before = (report.sessions_lost, report.sessions_renegotiated);
-        let seen = Seen {
+        let seen = OperationResult {
             what: what.to_owned(),
             lost: report.sessions_lost - lost + checked.sessions_silent(),
             renegotiated: report.sessions_renegotiated - renegotiated,
@@ -128,7 +130,7 @@ impl Stage {
     }
 
     /// Tears the fixture down and returns the results of all operations.
-    pub fn close(mut self) -> Vec<Seen> {
+    pub fn close(mut self) -> Vec<OperationResult> {
         std::mem::take(&mut self.seen)
     }
 }

@@ -23,7 +23,7 @@ pub const LACS: u16 = 4;
 
 /// The router's BIRD and the LAC and core namespaces.
 #[derive(Debug)]
-pub struct Outside {
+pub struct IspNetwork {
     bird: ProcessGroup,
     pub lac: Namespace,
     _core: Namespace,
@@ -32,8 +32,8 @@ pub struct Outside {
     pub router: Ipv4Addr,
 }
 
-impl Outside {
-    /// Sets up the network. For `router`, see [`super::Place`]. `nodes` are the members' BGP addresses.
+impl IspNetwork {
+    /// Sets up the network. For `router`, see [`super::ClusterAccess`]. `nodes` are the members' BGP addresses.
     pub fn build(router: &str, nodes: &[Ipv4Addr]) -> Result<Self> {
         let own = own_address(router, nodes)?;
         let lac = Namespace::create("lac")?;
@@ -41,14 +41,14 @@ impl Outside {
         for (host, namespace, address) in [("hflac", &lac, LAC), ("hfcore", &core, CORE)] {
             let gateway = Ipv4Addr::from(u32::from(address) & !0xff | 1);
             // Remove the link that a killed run may have left.
-            let _ = on(router, &format!("ip link del {host}"));
+            let _ = run_on_router(router, &format!("ip link del {host}"));
             let peer = format!(
                 "ip link add {host} type veth peer name eth0 netns {}",
                 namespace.name()
             );
-            on(router, &peer)?;
-            on(router, &format!("ip address add {gateway}/24 dev {host}"))?;
-            on(router, &format!("ip link set {host} up"))?;
+            run_on_router(router, &peer)?;
+            run_on_router(router, &format!("ip address add {gateway}/24 dev {host}"))?;
+            run_on_router(router, &format!("ip link set {host} up"))?;
             namespace.ip(&format!("address add {address}/24 dev eth0"))?;
             namespace.ip("link set eth0 up")?;
             namespace.ip(&format!("route add default via {gateway}"))?;
@@ -57,10 +57,10 @@ impl Outside {
             let address = Ipv4Addr::from(u32::from(LAC) + next);
             lac.ip(&format!("address add {address}/24 dev eth0"))?;
         }
-        let folder = holdfast_lab::cleanup::temporary_folder("holdfast-router-")
+        let folder = holdfast_lab::cleanup::temporary_dir("holdfast-router-")
             .map_err(|source| Error::io("temporary folder", source))?;
         let file = folder.path().join("bird.conf");
-        fs::write(&file, speaker(own, nodes)).map_err(|source| Error::io(&file, source))?;
+        fs::write(&file, bird_config(own, nodes)).map_err(|source| Error::io(&file, source))?;
         let bird = format!(
             "bird -f -c {} -s {}",
             file.display(),
@@ -76,7 +76,7 @@ impl Outside {
     }
 }
 
-impl Drop for Outside {
+impl Drop for IspNetwork {
     fn drop(&mut self) {
         // Stop BIRD gracefully, so that it removes its routes.
         let _ = self.bird.signal(Signal::SIGTERM);
@@ -87,7 +87,7 @@ impl Drop for Outside {
 /// The router's own address in the network of the nodes.
 fn own_address(router: &str, nodes: &[Ipv4Addr]) -> Result<Ipv4Addr> {
     let node = nodes.first().ok_or_else(|| Error::unmet("there are no nodes"))?;
-    let route = on(router, &format!("ip route get {node}"))?;
+    let route = run_on_router(router, &format!("ip route get {node}"))?;
     let mut words = route.split_whitespace().skip_while(|word| *word != "src");
     words
         .nth(1)
@@ -97,7 +97,7 @@ fn own_address(router: &str, nodes: &[Ipv4Addr]) -> Result<Ipv4Addr> {
 
 /// Returns the BIRD configuration of the router, which serves both the LACs and the core with ECMP over all
 /// announcing members.
-fn speaker(own: Ipv4Addr, nodes: &[Ipv4Addr]) -> String {
+fn bird_config(own: Ipv4Addr, nodes: &[Ipv4Addr]) -> String {
     let mut text = format!(
         "log stderr all;\nrouter id {own};\nprotocol device {{ scan time 2; }}\n\
          protocol bfd {{ interface \"*\" {{ interval 100 ms; multiplier 3; }}; }}\n\
@@ -121,6 +121,6 @@ pub fn command(router: &str, words: &str) -> Command {
     command
 }
 
-fn on(router: &str, words: &str) -> Result<String> {
+fn run_on_router(router: &str, words: &str) -> Result<String> {
     run(&mut command(router, words))
 }

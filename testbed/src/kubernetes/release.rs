@@ -17,14 +17,14 @@ use holdfast_lab::node_program::PREVIOUS_RELEASE;
 use serde_json::{Value, json};
 
 use super::isp_network::{ANYCAST, CORE};
-use super::{LABEL, Place};
+use super::{ClusterAccess, LABEL};
 
 /// Each run uses its own namespace, because Kubernetes takes minutes to delete one.
-const NAMESPACE: &str = "holdfast-test-";
+const NAMESPACE_PREFIX: &str = "holdfast-test-";
 pub const NAME: &str = "lns";
 /// How long the members may take to reach the expected state after an operation.
-const PATIENCE: Duration = Duration::from_secs(600);
-const LOOK: Duration = Duration::from_millis(500);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(600);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A BGP neighbour outside all of the nodes' networks, like the router of another rack.
 const OTHER_RACK: &str = "10.99.0.1";
@@ -37,7 +37,7 @@ pub const SECRET: &str = "of the tunnels";
 
 /// An installation of the chart in its own namespace.
 #[derive(Debug)]
-pub struct Release {
+pub struct HelmRelease {
     context: String,
     namespace: String,
     programs: PathBuf,
@@ -52,11 +52,16 @@ pub struct Release {
     pub nodes: BTreeMap<String, Ipv4Addr>,
 }
 
-impl Release {
+impl HelmRelease {
     /// Loads the binary onto the nodes as the images `holdfast:test-1` and `holdfast:test-2`, and creates the
     /// namespace. With `previous`, the binary of the previous release, that release is installed first.
-    pub fn prepare(context: &str, place: &Place, program: &Path, previous: Option<&Path>) -> Result<Self> {
-        let folder = holdfast_lab::cleanup::temporary_folder("holdfast-kubernetes-")
+    pub fn prepare(
+        context: &str,
+        place: &ClusterAccess,
+        program: &Path,
+        previous: Option<&Path>,
+    ) -> Result<Self> {
+        let folder = holdfast_lab::cleanup::temporary_dir("holdfast-kubernetes-")
             .map_err(|source| Error::io("temporary folder", source))?;
         let previous = previous.map(|previous| (PREVIOUS_TAG, previous));
         for (tag, program) in [("test-1", program), ("test-2", program)]
@@ -70,7 +75,7 @@ impl Release {
         }
         let mut release = Self {
             context: context.to_owned(),
-            namespace: format!("{NAMESPACE}{}", std::process::id()),
+            namespace: format!("{NAMESPACE_PREFIX}{}", std::process::id()),
             programs: helm::programs()?,
             folder,
             values: Value::Null,
@@ -80,7 +85,7 @@ impl Release {
             nodes: BTreeMap::new(),
         };
         release.nodes = release.labelled_nodes()?;
-        release.make_room()?;
+        release.create_namespace()?;
         Ok(release)
     }
 
@@ -110,10 +115,10 @@ impl Release {
     }
 
     /// Deletes the namespaces of earlier runs, then creates this run's namespace and Secret.
-    fn make_room(&self) -> Result<()> {
+    fn create_namespace(&self) -> Result<()> {
         let all = self.kubectl(&["get", "namespaces", "--output=name"])?;
         let old = all.lines().filter_map(|name| name.strip_prefix("namespace/"));
-        for namespace in old.filter(|name| name.starts_with(NAMESPACE)) {
+        for namespace in old.filter(|name| name.starts_with(NAMESPACE_PREFIX)) {
             self.clear(namespace)?;
         }
         self.kubectl(&["create", "namespace", &self.namespace])?;
@@ -174,15 +179,15 @@ impl Release {
     /// Rolls back to the previous revision.
     pub fn roll_back(&mut self) -> Result<()> {
         self.values = self.earlier.clone();
-        run(self.order("rollback").args(["--wait", "--timeout=10m"])).map(drop)
+        run(self.helm_command("rollback").args(["--wait", "--timeout=10m"])).map(drop)
     }
 
     /// Runs `helm test`, which dials the anycast address from inside the cluster and pings the core.
     pub fn test(&self) -> Result<()> {
-        run(self.order("test").arg("--logs")).map(drop)
+        run(self.helm_command("test").arg("--logs")).map(drop)
     }
 
-    fn order(&self, order: &str) -> Command {
+    fn helm_command(&self, order: &str) -> Command {
         let mut helm = self.program("helm");
         helm.args(["--kube-context", &self.context, "--namespace", &self.namespace])
             .args([order, NAME]);
@@ -193,7 +198,7 @@ impl Release {
         let values = self.folder.path().join("values.json");
         fs::write(&values, self.values.to_string()).map_err(|source| Error::io(&values, source))?;
         run(self
-            .order(order)
+            .helm_command(order)
             .arg(self.chart()?)
             .arg("--values")
             .arg(values)
@@ -231,7 +236,7 @@ impl Release {
     }
 
     /// Runs `holdfast COMMAND --json` in a member's pod and returns the parsed output.
-    fn ask(&self, member: u8, command: &[&str]) -> Result<Value> {
+    fn run_cli(&self, member: u8, command: &[&str]) -> Result<Value> {
         let pod = pod(member);
         let exec = ["exec", &pod, "--container=holdfast", "--", "holdfast"];
         let text = self.kubectl(&[&exec, command, &["--json"]].concat())?;
@@ -241,9 +246,9 @@ impl Release {
     /// Waits until the output of `command` on a member satisfies `is_said`. The kubelets need a minute or two
     /// to deliver a new configuration.
     pub fn wait_for(&self, member: u8, command: &[&str], is_said: impl Fn(&Value) -> bool) -> Result<()> {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + SETTLE_TIMEOUT;
         loop {
-            let said = self.ask(member, command);
+            let said = self.run_cli(member, command);
             if said.as_ref().is_ok_and(&is_said) {
                 return Ok(());
             }
@@ -253,7 +258,7 @@ impl Release {
                     self.kubectl(&["get", "pods", "--output=wide"])?
                 )));
             }
-            sleep(LOOK);
+            sleep(POLL_INTERVAL);
         }
     }
 
@@ -276,7 +281,7 @@ impl Release {
     }
 }
 
-impl Drop for Release {
+impl Drop for HelmRelease {
     fn drop(&mut self) {
         let _ = self.clear(&self.namespace);
     }

@@ -8,16 +8,16 @@ use holdfast_host::command::run;
 use holdfast_lab::error::expect_that;
 use serde_json::{Value, json};
 
-use super::fixture::Stage;
+use super::fixture::ChartFixture;
 use super::isp_network;
-use super::release::{Release, pod};
+use super::release::{HelmRelease, pod};
 
 /// A scenario's name, description and entry point.
 #[derive(Debug)]
 pub struct Scenario {
     pub name: &'static str,
     pub about: &'static str,
-    pub play: fn(&mut Stage) -> Result<()>,
+    pub play: fn(&mut ChartFixture) -> Result<()>,
 }
 
 /// All scenarios, in an order in which they can run on one installation.
@@ -25,7 +25,7 @@ pub const ALL: &[Scenario] = &[
     Scenario {
         name: "call",
         about: "`helm test` places a call from inside the cluster",
-        play: |stage| stage.watch("`helm test`", |stage| stage.release.test()),
+        play: |stage| stage.measure("`helm test`", |stage| stage.release.test()),
     },
     Scenario {
         name: "image",
@@ -36,7 +36,7 @@ pub const ALL: &[Scenario] = &[
         name: "rollback",
         about: "`helm rollback` to the previous release",
         play: |stage| {
-            stage.watch("rollback", |stage| {
+            stage.measure("rollback", |stage| {
                 stage.release.roll_back().and_then(|()| stage.release.settle(3))
             })
         },
@@ -91,18 +91,18 @@ pub fn named(names: &[String]) -> std::result::Result<Vec<&'static Scenario>, St
 }
 
 /// Upgrades an installation of the previous release, rolls it back, upgrades it again and finalizes the upgrade.
-pub fn leave_previous_release(stage: &mut Stage) -> Result<()> {
-    let upgrade = |stage: &mut Stage| {
+pub fn upgrade_from_previous_release(stage: &mut ChartFixture) -> Result<()> {
+    let upgrade = |stage: &mut ChartFixture| {
         stage
             .release
             .upgrade(|values| values["image"]["tag"] = "test-1".into())?;
         stage.release.settle(3)
     };
-    stage.watch("upgrade from the previous release", upgrade)?;
-    stage.watch("rollback to the previous release", |stage| {
+    stage.measure("upgrade from the previous release", upgrade)?;
+    stage.measure("rollback to the previous release", |stage| {
         stage.release.roll_back().and_then(|()| stage.release.settle(3))
     })?;
-    stage.watch("second upgrade and finalization", |stage| {
+    stage.measure("second upgrade and finalization", |stage| {
         upgrade(stage)?;
         let exec = ["exec", &pod(1), "--container=holdfast", "--", "holdfast"];
         stage
@@ -114,8 +114,8 @@ pub fn leave_previous_release(stage: &mut Stage) -> Result<()> {
     })
 }
 
-fn image(stage: &mut Stage) -> Result<()> {
-    stage.watch("upgrade to another image", |stage| {
+fn image(stage: &mut ChartFixture) -> Result<()> {
+    stage.measure("upgrade to another image", |stage| {
         stage
             .release
             .upgrade(|values| values["image"]["tag"] = "test-2".into())?;
@@ -123,12 +123,12 @@ fn image(stage: &mut Stage) -> Result<()> {
     })
 }
 
-fn pods(stage: &mut Stage) -> Result<()> {
-    stage.watch("a pod is deleted", |stage| {
+fn pods(stage: &mut ChartFixture) -> Result<()> {
+    stage.measure("a pod is deleted", |stage| {
         stage.release.kubectl(&["delete", "pod", &pod(2)])?;
         stage.release.settle(3)
     })?;
-    stage.watch("a pod is deleted by force", |stage| {
+    stage.measure("a pod is deleted by force", |stage| {
         stage
             .release
             .kubectl(&["delete", "pod", &pod(3), "--grace-period=0", "--force"])?;
@@ -136,15 +136,15 @@ fn pods(stage: &mut Stage) -> Result<()> {
     })
 }
 
-fn configuration(stage: &mut Stage) -> Result<()> {
-    let started = |release: &Release| {
+fn configuration(stage: &mut ChartFixture) -> Result<()> {
+    let started = |release: &HelmRelease| {
         release.kubectl(&[
             "get",
             "pods",
             "--output=jsonpath={..containerStatuses[*].containerID}",
         ])
     };
-    stage.watch("another pool", |stage| {
+    stage.measure("another pool", |stage| {
         let before = started(&stage.release)?;
         let pool = json!({ "name": "more", "prefixes": ["100.65.0.0/16"] });
         stage.release.upgrade(|values| {
@@ -165,7 +165,7 @@ fn configuration(stage: &mut Stage) -> Result<()> {
             format!("a pod was restarted for a pool: {before} became {after}")
         })
     })?;
-    stage.watch("a key that needs restarts", |stage| {
+    stage.measure("a key that needs restarts", |stage| {
         stage
             .release
             .upgrade(|values| values["config"]["tun"] = json!({ "mtu": 1480 }))?;
@@ -175,8 +175,8 @@ fn configuration(stage: &mut Stage) -> Result<()> {
 
 /// Changes the password. `helm test` uses the new one at once, and succeeds when the members have received it
 /// too.
-fn secret(stage: &mut Stage) -> Result<()> {
-    stage.watch("another password in the Secret", |stage| {
+fn secret(stage: &mut ChartFixture) -> Result<()> {
+    stage.measure("another password in the Secret", |stage| {
         let patch = json!({ "stringData": { "password": "another one" } }).to_string();
         stage
             .release
@@ -191,20 +191,20 @@ fn secret(stage: &mut Stage) -> Result<()> {
     })
 }
 
-fn witness(stage: &mut Stage) -> Result<()> {
-    stage.watch("a member becomes a witness", |stage| {
+fn witness(stage: &mut ChartFixture) -> Result<()> {
+    stage.measure("a member becomes a witness", |stage| {
         stage.release.upgrade(|values| values["witnesses"] = json!([3]))?;
         stage.release.settle_with(3, Some(3))
     })?;
-    stage.watch("it serves again", |stage| {
+    stage.measure("it serves again", |stage| {
         stage.release.upgrade(|values| values["witnesses"] = json!([]))?;
         stage.release.settle(3)
     })
 }
 
-fn drain(stage: &mut Stage) -> Result<()> {
+fn drain(stage: &mut ChartFixture) -> Result<()> {
     for member in 1..=3 {
-        stage.watch(&format!("the node of member {member} is drained"), |stage| {
+        stage.measure(&format!("the node of member {member} is drained"), |stage| {
             let release = &stage.release;
             let node = release.node_of(member)?;
             release.kubectl(&["drain", &node, "--ignore-daemonsets", "--delete-emptydir-data"])?;
@@ -215,9 +215,9 @@ fn drain(stage: &mut Stage) -> Result<()> {
     Ok(())
 }
 
-fn grow(stage: &mut Stage) -> Result<()> {
+fn grow(stage: &mut ChartFixture) -> Result<()> {
     for members in [5, 3] {
-        stage.watch(&format!("{members} members"), |stage| {
+        stage.measure(&format!("{members} members"), |stage| {
             stage
                 .release
                 .upgrade(|values| values["replicas"] = members.into())?;
@@ -227,12 +227,12 @@ fn grow(stage: &mut Stage) -> Result<()> {
     Ok(())
 }
 
-fn node(stage: &mut Stage) -> Result<()> {
+fn node(stage: &mut ChartFixture) -> Result<()> {
     let Some(destroy) = stage.destroy.clone() else {
         println!("  not played: --destroy COMMAND is missing");
         return Ok(());
     };
-    stage.watch("a node is lost permanently", |stage| {
+    stage.measure("a node is lost permanently", |stage| {
         let node = stage.release.node_of(2)?;
         run(&mut isp_network::command(&destroy, &node))?;
         stage

@@ -10,7 +10,7 @@ use holdfast_lab::stats::Samples;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::scenario_result::Verdict;
+use super::scenario_result::RestartResult;
 
 /// How long the first sessions may take to come up.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -20,13 +20,13 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(100);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(35);
 /// Kills pause while a message has been unacknowledged for this many milliseconds. A LAC gives up after 31 s,
 /// and must not do so merely because the kills are frequent.
-const BREATH: u64 = 2_000;
+const MAX_UNACKNOWLEDGED_MS: u64 = 2_000;
 /// Number of simulated LACs.
 const LACS: u16 = 4;
 
 /// Parameters of a restart scenario.
 #[derive(Clone, Debug)]
-pub struct Setting {
+pub struct RestartParams {
     /// The `holdfast` program.
     pub program: PathBuf,
     /// The `holdfast-testbed` binary, to run the simulator as a process. If `None`, the simulator is a
@@ -55,7 +55,7 @@ pub enum Error {
 
 /// The node, the simulator and the statistics of a running scenario.
 #[derive(Debug)]
-pub struct Stage {
+pub struct RestartFixture {
     node: NodeUnderTest,
     pub simulator: Simulator,
     pub rng: StdRng,
@@ -65,9 +65,9 @@ pub struct Stage {
     sabotage: bool,
 }
 
-impl Stage {
+impl RestartFixture {
     /// Starts the node and establishes the sessions; `extra` more subscribers stay idle.
-    pub fn open(setting: &Setting, extra: u32) -> Result<Self, Error> {
+    pub fn open(setting: &RestartParams, extra: u32) -> Result<Self, Error> {
         let mut node = NodeUnderTest::new(&setting.program)?;
         node.daemon.start()?;
         let plan = Plan {
@@ -124,7 +124,7 @@ impl Stage {
             return Ok(());
         }
         self.missed += 1;
-        self.simulator.ask(&Command::Disarm)?;
+        self.simulator.request(&Command::Disarm)?;
         self.kill()
     }
 
@@ -146,7 +146,7 @@ impl Stage {
     /// Deletes the node's data if `sabotage` is set.
     fn prepare(&self) -> Result<(), Error> {
         if self.sabotage {
-            std::fs::remove_dir_all(self.node.data_folder())?;
+            std::fs::remove_dir_all(self.node.data_dir())?;
         }
         Ok(())
     }
@@ -157,16 +157,16 @@ impl Stage {
     }
 
     /// Waits until the node has acknowledged overdue messages, so that no LAC times out.
-    pub fn breathe(&mut self) -> Result<(), Error> {
+    pub fn wait_for_acknowledgements(&mut self) -> Result<(), Error> {
         self.simulator
             .wait_until("an acknowledgement", CHECK_TIMEOUT, |report| {
-                report.longest_unacknowledged_ms < BREATH
+                report.longest_unacknowledged_ms < MAX_UNACKNOWLEDGED_MS
             })?;
         Ok(())
     }
 
     /// Waits until no call setup is in progress. Returns `false` on timeout.
-    pub fn settle(&mut self) -> Result<bool, Error> {
+    pub fn wait_for_setups(&mut self) -> Result<bool, Error> {
         match self
             .simulator
             .wait_until("the end of the set-ups", SETTLE_TIMEOUT, |report| {
@@ -179,12 +179,12 @@ impl Stage {
     }
 
     /// Runs a liveness check and returns the result. Preserves the node's directory on failure.
-    pub fn finish(mut self, scenario: &str, setting: &Setting) -> Result<Verdict, Error> {
-        self.settle()?;
+    pub fn finish(mut self, scenario: &str, setting: &RestartParams) -> Result<RestartResult, Error> {
+        self.wait_for_setups()?;
         let checked = self.simulator.check(CHECK_TIMEOUT)?;
         let report = self.simulator.report()?;
         let stuck = checked.control_channels_stuck(&report);
-        let mut verdict = Verdict {
+        let mut verdict = RestartResult {
             scenario: scenario.into(),
             seed: setting.seed,
             kills: self.kills,
@@ -206,7 +206,7 @@ impl Stage {
             evidence: None,
         };
         if !verdict.passed() {
-            verdict.evidence = Some(self.node.keep()?);
+            verdict.evidence = Some(self.node.preserve_files()?);
         }
         Ok(verdict)
     }

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 /// The outcome of one scenario.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
-pub struct Verdict {
+pub struct RestartResult {
     pub scenario: String,
     pub seed: u64,
     pub kills: u32,
@@ -41,7 +41,7 @@ pub struct Verdict {
     pub evidence: Option<PathBuf>,
 }
 
-impl Verdict {
+impl RestartResult {
     /// Returns whether there were no violations.
     pub fn passed(&self) -> bool {
         self.violations().is_empty()
@@ -64,7 +64,7 @@ impl Verdict {
     }
 }
 
-impl fmt::Display for Verdict {
+impl fmt::Display for RestartResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let word = if self.passed() { "ok  " } else { "FAIL" };
         write!(
@@ -101,9 +101,9 @@ mod tests {
 
     #[test]
     fn one_lost_session_is_a_violation_and_failed_calls_are_not() {
-        let mut verdict = Verdict {
+        let mut verdict = RestartResult {
             calls_failed: 3,
-            ..Verdict::default()
+            ..RestartResult::default()
         };
         assert!(verdict.passed());
         verdict.sessions_lost = 1;

@@ -6,11 +6,11 @@ use std::time::Duration;
 use holdfast_lab::load_generator::{Command, HangUp};
 use rand::RngExt;
 
-use super::fixture::{Error, Setting, Stage};
-use super::scenario_result::Verdict;
+use super::fixture::{Error, RestartFixture, RestartParams};
+use super::scenario_result::RestartResult;
 
 /// Subscribers besides the established ones, for the calls that arrive meanwhile.
-const EXTRA: u32 = 400;
+const EXTRA_SUBSCRIBERS: u32 = 400;
 /// New calls per round. They are paced so that some setups are always in progress.
 const CALLS: u32 = 60;
 const CALL_RATE: f64 = 40.0;
@@ -20,29 +20,29 @@ const HANG_UPS: u32 = 30;
 const LONGEST_UP: Duration = Duration::from_millis(2500);
 const LONGEST_DOWN: Duration = Duration::from_millis(600);
 /// Upper bound of a long downtime, such as an operator would cause.
-const ABSENCE: Duration = Duration::from_secs(8);
+const LONG_DOWNTIME: Duration = Duration::from_secs(8);
 /// Every Nth round has a long downtime.
-const ABSENCE_EVERY: u32 = 10;
+const LONG_DOWNTIME_EVERY: u32 = 10;
 
 /// Kills the node `setting.rounds` times while it has `setting.sessions` sessions on `setting.tunnels`
 /// tunnels and new calls arrive.
-pub fn restart_storm(setting: &Setting) -> Result<Verdict, Error> {
-    let mut stage = Stage::open(setting, EXTRA)?;
+pub fn restart_storm(setting: &RestartParams) -> Result<RestartResult, Error> {
+    let mut stage = RestartFixture::open(setting, EXTRA_SUBSCRIBERS)?;
     for round in 0..setting.rounds {
         stage.simulator.dial_paced(CALLS, CALL_RATE)?;
         stage.sleep(LONGEST_UP);
         stage.kill()?;
-        let absent = round % ABSENCE_EVERY == ABSENCE_EVERY - 1;
-        stage.sleep(if absent { ABSENCE } else { LONGEST_DOWN });
+        let absent = round % LONG_DOWNTIME_EVERY == LONG_DOWNTIME_EVERY - 1;
+        stage.sleep(if absent { LONG_DOWNTIME } else { LONGEST_DOWN });
         if stage.rng.random_bool(0.5) {
-            stage.simulator.ask(&Command::HangUp {
+            stage.simulator.request(&Command::HangUp {
                 from: setting.sessions,
                 sessions: Some(HANG_UPS),
                 by: HangUp::Disconnect,
             })?;
         }
         stage.spawn()?;
-        stage.breathe()?;
+        stage.wait_for_acknowledgements()?;
     }
     stage.finish("storm", setting)
 }

@@ -2,24 +2,24 @@
 
 use std::time::Duration;
 
-use holdfast_lab::load_generator::{Command, HangUp, Moment};
+use holdfast_lab::load_generator::{Command, HangUp, Milestone};
 use rand::RngExt;
 
-use super::fixture::{Error, Setting, Stage};
-use super::scenario_result::Verdict;
+use super::fixture::{Error, RestartFixture, RestartParams};
+use super::scenario_result::RestartResult;
 
 /// Subscribers besides the established ones, for the calls of a round.
-const EXTRA: u32 = 200;
+const EXTRA_SUBSCRIBERS: u32 = 200;
 /// Timeout for a trigger to fire.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TRIGGER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Upper bound of the node's random downtime.
 const LONGEST_DOWN: Duration = Duration::from_secs(1);
 /// Calls per round in scenarios that test timing rather than load.
-const FEW: u32 = 40;
+const FEW_CALLS: u32 = 40;
 
 /// The point at which the node is killed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum HardMoment {
+pub enum KillPoint {
     /// A burst of messages has been sent, and few or none are acknowledged.
     Unacknowledged,
     /// A HELLO has just been acknowledged.
@@ -32,7 +32,7 @@ pub enum HardMoment {
     Opened,
 }
 
-impl HardMoment {
+impl KillPoint {
     fn name(self) -> &'static str {
         match self {
             Self::Unacknowledged => "unacknowledged",
@@ -45,92 +45,94 @@ impl HardMoment {
 }
 
 /// Kills the node at `moment` `setting.rounds` times; between the rounds the calls come up and end again.
-pub fn hard_moment(moment: HardMoment, setting: &Setting) -> Result<Verdict, Error> {
-    let mut stage = Stage::open(setting, EXTRA)?;
+pub fn run_timed_kills(moment: KillPoint, setting: &RestartParams) -> Result<RestartResult, Error> {
+    let mut stage = RestartFixture::open(setting, EXTRA_SUBSCRIBERS)?;
     for round in 0..setting.rounds {
         match moment {
-            HardMoment::Unacknowledged => kill_unacknowledged(&mut stage)?,
-            HardMoment::Hello => kill_after_hello(&mut stage, setting.tunnels)?,
-            HardMoment::Burst => kill_in_burst(&mut stage)?,
-            HardMoment::Held if round % 2 == 0 => kill_while_client_holds(&mut stage)?,
-            HardMoment::Held => kill_while_node_holds(&mut stage)?,
-            HardMoment::Opened => kill_after_opening(&mut stage)?,
+            KillPoint::Unacknowledged => kill_unacknowledged(&mut stage)?,
+            KillPoint::Hello => kill_after_hello(&mut stage, setting.tunnels)?,
+            KillPoint::Burst => kill_in_burst(&mut stage)?,
+            KillPoint::Held if round % 2 == 0 => kill_while_client_holds(&mut stage)?,
+            KillPoint::Held => kill_while_node_holds(&mut stage)?,
+            KillPoint::Opened => kill_after_opening(&mut stage)?,
         }
         stage.sleep(LONGEST_DOWN);
         stage.start()?;
-        stage.simulator.ask(&Command::Hold { on: false })?;
-        stage.settle()?;
-        stage.simulator.ask(&Command::HangUp {
+        stage.simulator.request(&Command::Hold { on: false })?;
+        stage.wait_for_setups()?;
+        stage.simulator.request(&Command::HangUp {
             from: setting.sessions,
             sessions: None,
             by: HangUp::Disconnect,
         })?;
-        stage.breathe()?;
+        stage.wait_for_acknowledgements()?;
     }
     stage.finish(moment.name(), setting)
 }
 
-fn kill_unacknowledged(stage: &mut Stage) -> Result<(), Error> {
+fn kill_unacknowledged(stage: &mut RestartFixture) -> Result<(), Error> {
     let (count, delay) = (
-        stage.rng.random_range(1..=u64::from(FEW)),
+        stage.rng.random_range(1..=u64::from(FEW_CALLS)),
         random_micros(stage, 1500),
     );
-    arm(stage, Moment::ControlSent, count, delay)?;
-    stage.simulator.dial(FEW, None)?;
-    stage.await_kill(PATIENCE)
+    arm(stage, Milestone::ControlSent, count, delay)?;
+    stage.simulator.dial(FEW_CALLS, None)?;
+    stage.await_kill(TRIGGER_TIMEOUT)
 }
 
-fn kill_after_hello(stage: &mut Stage, tunnels: u32) -> Result<(), Error> {
+fn kill_after_hello(stage: &mut RestartFixture, tunnels: u32) -> Result<(), Error> {
     let (count, delay) = (
         stage.rng.random_range(1..=u64::from(tunnels)),
         random_micros(stage, 300),
     );
-    arm(stage, Moment::HelloAcknowledged, count, delay)?;
-    stage.simulator.ask(&Command::Hello)?;
-    stage.await_kill(PATIENCE)
+    arm(stage, Milestone::HelloAcknowledged, count, delay)?;
+    stage.simulator.request(&Command::Hello)?;
+    stage.await_kill(TRIGGER_TIMEOUT)
 }
 
-fn kill_in_burst(stage: &mut Stage) -> Result<(), Error> {
+fn kill_in_burst(stage: &mut RestartFixture) -> Result<(), Error> {
     let (count, delay) = (
-        stage.rng.random_range(1..=u64::from(EXTRA)),
+        stage.rng.random_range(1..=u64::from(EXTRA_SUBSCRIBERS)),
         random_micros(stage, 30_000),
     );
-    arm(stage, Moment::ControlSent, count, delay)?;
-    stage.simulator.dial_paced(EXTRA, f64::from(EXTRA) / 0.1)?;
-    stage.await_kill(PATIENCE)
+    arm(stage, Milestone::ControlSent, count, delay)?;
+    stage
+        .simulator
+        .dial_paced(EXTRA_SUBSCRIBERS, f64::from(EXTRA_SUBSCRIBERS) / 0.1)?;
+    stage.await_kill(TRIGGER_TIMEOUT)
 }
 
-fn kill_while_client_holds(stage: &mut Stage) -> Result<(), Error> {
-    stage.simulator.ask(&Command::Hold { on: true })?;
-    arm(stage, Moment::Held, u64::from(FEW), Duration::ZERO)?;
-    stage.simulator.dial(FEW, None)?;
-    stage.await_kill(PATIENCE)
+fn kill_while_client_holds(stage: &mut RestartFixture) -> Result<(), Error> {
+    stage.simulator.request(&Command::Hold { on: true })?;
+    arm(stage, Milestone::Held, u64::from(FEW_CALLS), Duration::ZERO)?;
+    stage.simulator.dial(FEW_CALLS, None)?;
+    stage.await_kill(TRIGGER_TIMEOUT)
 }
 
-fn kill_while_node_holds(stage: &mut Stage) -> Result<(), Error> {
+fn kill_while_node_holds(stage: &mut RestartFixture) -> Result<(), Error> {
     let (count, delay) = (
-        stage.rng.random_range(1..=u64::from(FEW)),
+        stage.rng.random_range(1..=u64::from(FEW_CALLS)),
         random_micros(stage, 1000),
     );
-    arm(stage, Moment::AddressAcknowledged, count, delay)?;
-    stage.simulator.dial(FEW, None)?;
-    stage.await_kill(PATIENCE)
+    arm(stage, Milestone::AddressAcknowledged, count, delay)?;
+    stage.simulator.dial(FEW_CALLS, None)?;
+    stage.await_kill(TRIGGER_TIMEOUT)
 }
 
-fn kill_after_opening(stage: &mut Stage) -> Result<(), Error> {
-    let count = stage.rng.random_range(1..=u64::from(FEW));
-    arm(stage, Moment::Opened, count, Duration::ZERO)?;
-    stage.simulator.dial(FEW, None)?;
-    stage.await_kill(PATIENCE)
+fn kill_after_opening(stage: &mut RestartFixture) -> Result<(), Error> {
+    let count = stage.rng.random_range(1..=u64::from(FEW_CALLS));
+    arm(stage, Milestone::Opened, count, Duration::ZERO)?;
+    stage.simulator.dial(FEW_CALLS, None)?;
+    stage.await_kill(TRIGGER_TIMEOUT)
 }
 
 /// Arms a kill trigger. The simulator sends the signal itself, to avoid any delay.
-fn arm(stage: &mut Stage, moment: Moment, count: u64, delay: Duration) -> Result<(), Error> {
+fn arm(stage: &mut RestartFixture, moment: Milestone, count: u64, delay: Duration) -> Result<(), Error> {
     let pid = stage.pid();
-    stage.simulator.ask(&Command::Disarm)?;
+    stage.simulator.request(&Command::Disarm)?;
     Ok(stage.simulator.arm(moment, count, delay, Some(pid))?)
 }
 
-fn random_micros(stage: &mut Stage, longest: u64) -> Duration {
+fn random_micros(stage: &mut RestartFixture, longest: u64) -> Duration {
     Duration::from_micros(stage.rng.random_range(0..=longest))
 }

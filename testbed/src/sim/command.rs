@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use super::Bug;
-use super::run::{Run, run};
+use super::run::{RunResult, run};
 use super::setup::Setup;
 
 /// Options of `sim`.
@@ -72,7 +72,7 @@ impl Options {
         Ok(ExitCode::FAILURE)
     }
 
-    fn run_all(&self, first: u64, start: Instant) -> Vec<Run> {
+    fn run_all(&self, first: u64, start: Instant) -> Vec<RunResult> {
         let limit = Duration::from_secs(self.seconds.unwrap_or(u64::MAX));
         let (next, failed) = (AtomicU64::new(0), AtomicBool::new(false));
         let runs = Mutex::new(Vec::new());
@@ -100,7 +100,7 @@ impl Options {
         runs.into_inner().expect("all threads have ended")
     }
 
-    fn report(&self, run: &Run) {
+    fn report(&self, run: &RunResult) {
         let Some(failure) = &run.failure else { return };
         println!("FAIL {}: {}", failure.invariant, failure.what);
         println!("at {:.3} s of seed {}, after", failure.at.as_secs_f64(), run.seed);

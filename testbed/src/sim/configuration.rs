@@ -17,11 +17,11 @@ pub const RADIUS_SECRET: &str = "known to both the client and the server";
 pub const TUNNEL_SECRET: &str = "known to both ends of the tunnel";
 
 /// Whether RADIUS authenticates the subscriber, in a run that has RADIUS servers.
-pub fn is_of_radius(user: &[u8]) -> bool {
+pub fn is_radius_user(user: &[u8]) -> bool {
     user.last().is_some_and(|last| last % 2 == 1)
 }
 
-pub fn of(setup: &Setup) -> Config {
+pub fn for_setup(setup: &Setup) -> Config {
     let prefixes: Vec<String> = setup.pool.iter().map(ToString::to_string).collect();
     let mut text = format!(
         r#"
@@ -75,7 +75,7 @@ pub fn of(setup: &Setup) -> Config {
     // One more LAC dials when the faults are over.
     for lac in 0..=setup.lacs as u32 {
         for user in (0..setup.subscribers as u32).map(|subscriber| lac << 8 | subscriber) {
-            if !(setup.radius && is_of_radius(user.to_string().as_bytes())) {
+            if !(setup.radius && is_radius_user(user.to_string().as_bytes())) {
                 section("[[user]]", &local_user(user));
             }
         }

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 #[derive(Debug)]
-pub struct Agenda<T> {
+pub struct EventQueue<T> {
     entries: BTreeMap<(Duration, u64), T>,
     next: u64,
 }
 
-impl<T> Default for Agenda<T> {
+impl<T> Default for EventQueue<T> {
     fn default() -> Self {
         Self {
             entries: BTreeMap::new(),
@@ -18,8 +18,8 @@ impl<T> Default for Agenda<T> {
     }
 }
 
-impl<T> Agenda<T> {
-    pub fn at(&mut self, time: Duration, what: T) {
+impl<T> EventQueue<T> {
+    pub fn schedule(&mut self, time: Duration, what: T) {
         self.entries.insert((time, self.next), what);
         self.next += 1;
     }

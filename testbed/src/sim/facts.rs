@@ -6,18 +6,18 @@ use std::sync::Arc;
 use holdfast_cluster::Effect;
 use holdfast_cluster::records::{AccountingKind, SessionRow};
 use holdfast_cluster::replica::Members;
-use holdfast_ppp_client::Fall;
+use holdfast_ppp_client::DownReason;
 use holdfast_protocol::{SessionId, TunnelId};
 
 /// Identifies one tunnel of a LAC, from its SCCRQ on. Unlike tunnel IDs, these numbers are never reused.
-pub type Attempt = u64;
+pub type TunnelSerial = u64;
 
 /// Identifies one call of a LAC. Never reused.
 pub type CallNumber = u32;
 
 /// The tunnel or call that produced a datagram for a LAC. This is simulation metadata and not on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum About {
+pub enum DatagramOrigin {
     /// A control message of the tunnel with this LNS-side ID.
     Tunnel(TunnelId),
     /// The acknowledgement of a discarded message of this tunnel.
@@ -28,7 +28,7 @@ pub enum About {
 
 /// Why an established session or tunnel ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Loss {
+pub enum LossReason {
     /// The subscriber hung up, or the LAC cleared the call, closed the tunnel or restarted.
     Wanted,
     /// The LAC's control channel got no answer.
@@ -43,12 +43,12 @@ pub enum Loss {
     Closed(String),
 }
 
-impl From<Fall> for Loss {
-    fn from(why: Fall) -> Self {
+impl From<DownReason> for LossReason {
+    fn from(why: DownReason) -> Self {
         match why {
-            Fall::Wanted => Self::Wanted,
-            Fall::Renegotiated => Self::Renegotiated,
-            Fall::Terminated => Self::Terminated,
+            DownReason::Wanted => Self::Wanted,
+            DownReason::Renegotiated => Self::Renegotiated,
+            DownReason::Terminated => Self::Terminated,
         }
     }
 }
@@ -56,7 +56,7 @@ impl From<Fall> for Loss {
 /// An event in a node's handling of traffic counters. `heard` lists the nodes that have certainly answered
 /// its query.
 #[derive(Debug)]
-pub enum Billing {
+pub enum BillingEvent {
     /// A process has loaded its counter files and starts counting.
     Began,
     Forwarded {
@@ -119,7 +119,7 @@ pub enum Fact {
     /// A control message arrives at the tunnel of a LAC.
     ControlAtLac {
         lac: usize,
-        attempt: Attempt,
+        attempt: TunnelSerial,
         /// The LNS's ID of the tunnel that sent the message.
         tunnel: TunnelId,
         nr: u16,
@@ -138,20 +138,20 @@ pub enum Fact {
     ClientDown {
         lac: usize,
         serial: CallNumber,
-        loss: Loss,
+        loss: LossReason,
     },
     /// A LAC's tunnel ended unexpectedly.
     TunnelLost {
         lac: usize,
-        attempt: Attempt,
-        loss: Loss,
+        attempt: TunnelSerial,
+        loss: LossReason,
     },
     /// A LAC without a tunnel starts to open one.
     TunnelWanted { lac: usize },
     /// A tunnel of a LAC is up.
     TunnelUp { lac: usize },
     /// A site-to-site link went down, as seen by the remote LNS.
-    LineDown { line: usize, loss: Loss },
+    LineDown { line: usize, loss: LossReason },
     /// A remote LNS or the next LNS drops a link because its LCP echoes were not answered.
     EchoesLost { line: usize },
     /// A remote LNS dropped a tunnel because a message was not acknowledged.
@@ -191,12 +191,12 @@ pub enum Fact {
     /// A session's traffic total over all nodes, as one node would report it.
     Counted { node: u64, id: String, octets: u64 },
     /// Recorded only in runs that check billing.
-    Billing { node: u64, what: Billing },
+    Billing { node: u64, what: BillingEvent },
     /// The leader moves the groups of a degraded node to healthier nodes.
     StepsAside { node: u64, from: u64, heirs: Vec<u64> },
     /// A node has encrypted MPPE packets, from this position up to this number.
     KeysUsed {
-        from: holdfast_dataplane::mppe::Chain,
+        from: holdfast_dataplane::mppe::KeyChain,
         until: u64,
     },
     /// A process exits without being killed.

@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-use super::links::{Lost, Side};
-use super::network::Place;
-use super::node::Death;
-use super::rng::Dice;
-use super::world::{Order, Request, World};
+use super::links::{LossDirection, Side};
+use super::network::NetworkHost;
+use super::node::CrashKind;
+use super::rng::SimRng;
+use super::world::{MembershipCommand, OperatorCommand, World};
 
 /// A wall clock shows anything between 1970 and the year 2100.
 const WALL_CLOCK_MAX: Duration = Duration::from_secs(4_100_000_000);
 
 /// Minimum and maximum time for BFD to detect a dead link.
-pub const NOTICED: (Duration, Duration) = (Duration::from_millis(100), Duration::from_millis(400));
+pub const BFD_DETECTION_TIME: (Duration, Duration) = (Duration::from_millis(100), Duration::from_millis(400));
 
 /// Maximum number of voters when the cluster grows.
 const VOTERS_MAX: usize = 5;
@@ -22,11 +22,11 @@ const VOTERS_MAX: usize = 5;
 pub enum Fault {
     Die {
         node: u64,
-        death: Death,
+        death: CrashKind,
         lasts: Duration,
     },
     AllDie {
-        death: Death,
+        death: CrashKind,
         lasts: Duration,
     },
     Stop {
@@ -50,24 +50,24 @@ pub enum Fault {
         lasts: Duration,
     },
     Cut {
-        ways: Vec<(Place, Place)>,
+        ways: Vec<(NetworkHost, NetworkHost)>,
         lasts: Duration,
     },
     /// A firewall stops datagrams between nodes, while streams pass.
     CutDatagrams {
-        ways: Vec<(Place, Place)>,
+        ways: Vec<(NetworkHost, NetworkHost)>,
         lasts: Duration,
     },
     /// A firewall blocks streams between nodes, while datagrams pass.
     CutStreams {
-        ways: Vec<(Place, Place)>,
+        ways: Vec<(NetworkHost, NetworkHost)>,
         lasts: Duration,
     },
     /// Links to the router of one side fail. A router restart affects all nodes.
     Links {
         nodes: Vec<u64>,
         side: Side,
-        lost: Lost,
+        lost: LossDirection,
         lasts: Duration,
     },
     SlowDisk {
@@ -88,16 +88,16 @@ pub enum Fault {
     /// An operator command moves groups or the leadership.
     Ordered {
         node: u64,
-        request: Request,
+        request: OperatorCommand,
     },
     /// Members are added or removed.
     Members {
-        orders: Vec<Order>,
+        orders: Vec<MembershipCommand>,
     },
     /// A node is lost permanently and replaced by a new one.
     DiskLost {
         node: u64,
-        orders: Vec<Order>,
+        orders: Vec<MembershipCommand>,
     },
     LacRestart {
         lac: usize,
@@ -118,8 +118,8 @@ impl Fault {
             | Self::CutStreams { lasts, .. }
             | Self::SlowDisk { lasts, .. } => *lasts,
             Self::ClockJump { ahead, .. } => *ahead,
-            // After BFD detection, other nodes take over if there are any: see `World::look_at_links`.
-            Self::Links { lasts, .. } => NOTICED.1.min(*lasts),
+            // After BFD detection, other nodes take over if there are any: see `World::check_links`.
+            Self::Links { lasts, .. } => BFD_DETECTION_TIME.1.min(*lasts),
             Self::Shuffle
             | Self::SetWallClock { .. }
             | Self::Ordered { .. }
@@ -131,7 +131,7 @@ impl Fault {
 
     /// Chooses the next fault at random. The match has one arm per kind, and the size of its range is the
     /// kind's weight.
-    pub fn draw(dice: &mut Dice, world: &World) -> Self {
+    pub fn draw(dice: &mut SimRng, world: &World) -> Self {
         let in_service = world.machines().filter(|machine| !machine.is_retired());
         let nodes: Vec<u64> = in_service.map(|machine| machine.id()).collect();
         let any = dice.pick(&nodes).expect("there are nodes");
@@ -139,9 +139,9 @@ impl Fault {
         let node = world.leader().filter(|_| dice.happens(400)).unwrap_or(any);
         let lac = dice.index(world.lacs().len().max(1));
         let death = if dice.happens(500) {
-            Death::Killed
+            CrashKind::Killed
         } else {
-            Death::PowerLoss
+            CrashKind::PowerLoss
         };
         let overtaken = Self::Overtaken {
             leader: world.leader().unwrap_or(node),
@@ -149,14 +149,14 @@ impl Fault {
             dies_after: dice.millis(5, 80),
             lasts: dice.millis(60, 200),
         };
-        if world.is_hasty() && dice.happens(700) {
+        if world.has_short_crashes() && dice.happens(700) {
             return overtaken;
         }
-        if world.is_wayward() && dice.happens(300) {
-            return go_astray(dice, node, &nodes);
+        if world.has_link_faults() && dice.happens(300) {
+            return draw_link_fault(dice, node, &nodes);
         }
         // Only some runs change the membership.
-        let kinds = if world.is_reconfigured() { 132 } else { 114 };
+        let kinds = if world.has_membership_changes() { 132 } else { 114 };
         match dice.below(kinds) {
             0..24 => Self::Die {
                 node,
@@ -178,18 +178,18 @@ impl Fault {
                 lasts: dice.millis(20, 8_000),
             },
             45..57 => Self::Cut {
-                ways: cut_off(dice, node, &nodes),
+                ways: draw_partition(dice, node, &nodes),
                 lasts: dice.millis(50, 10_000),
             },
             57..62 => Self::CutDatagrams {
-                ways: cut_off(dice, node, &nodes),
+                ways: draw_partition(dice, node, &nodes),
                 lasts: dice.millis(50, 20_000),
             },
             62..70 => Self::Cut {
                 ways: vec![if dice.happens(500) {
-                    (Place::Lac(lac), Place::Node(node))
+                    (NetworkHost::Lac(lac), NetworkHost::Node(node))
                 } else {
-                    (Place::Node(node), Place::Lac(lac))
+                    (NetworkHost::Node(node), NetworkHost::Lac(lac))
                 }],
                 lasts: dice.millis(50, 5_000),
             },
@@ -211,10 +211,10 @@ impl Fault {
             102..112 => Self::Ordered {
                 node: any,
                 request: match dice.below(8) {
-                    0..3 => Request::Drain(node),
-                    3..5 => Request::Undrain(node),
-                    5..7 => Request::Rebalance,
-                    _ => Request::PassLead,
+                    0..3 => OperatorCommand::Drain(node),
+                    3..5 => OperatorCommand::Undrain(node),
+                    5..7 => OperatorCommand::Rebalance,
+                    _ => OperatorCommand::PassLead,
                 },
             },
             112..114 => overtaken,
@@ -225,10 +225,10 @@ impl Fault {
 }
 
 /// Chooses a failure of router links or of the streams between nodes.
-fn go_astray(dice: &mut Dice, node: u64, nodes: &[u64]) -> Fault {
+fn draw_link_fault(dice: &mut SimRng, node: u64, nodes: &[u64]) -> Fault {
     if dice.happens(200) {
         return Fault::CutStreams {
-            ways: cut_off(dice, node, nodes),
+            ways: draw_partition(dice, node, nodes),
             lasts: dice.millis(50, 20_000),
         };
     }
@@ -241,9 +241,9 @@ fn go_astray(dice: &mut Dice, node: u64, nodes: &[u64]) -> Fault {
         nodes,
         side: if dice.happens(600) { Side::Lacs } else { Side::Core },
         lost: match dice.below(4) {
-            0 => Lost::ToNode,
-            1 => Lost::FromNode,
-            _ => Lost::Everything,
+            0 => LossDirection::ToNode,
+            1 => LossDirection::FromNode,
+            _ => LossDirection::Everything,
         },
         lasts: match dice.happens(500) {
             true => dice.millis(50, 5_000),
@@ -253,7 +253,7 @@ fn go_astray(dice: &mut Dice, node: u64, nodes: &[u64]) -> Fault {
 }
 
 /// Chooses the paths of a partition between `node` and one or all other nodes, in one or both directions.
-pub(super) fn cut_off(dice: &mut Dice, node: u64, nodes: &[u64]) -> Vec<(Place, Place)> {
+pub(super) fn draw_partition(dice: &mut SimRng, node: u64, nodes: &[u64]) -> Vec<(NetworkHost, NetworkHost)> {
     let others: Vec<u64> = nodes.iter().copied().filter(|other| *other != node).collect();
     let chosen = match dice.happens(500) {
         true => others,
@@ -267,17 +267,17 @@ pub(super) fn cut_off(dice: &mut Dice, node: u64, nodes: &[u64]) -> Vec<(Place, 
     let mut ways = Vec::new();
     for other in chosen {
         if there {
-            ways.push((Place::Node(node), Place::Node(other)));
+            ways.push((NetworkHost::Node(node), NetworkHost::Node(other)));
         }
         if back {
-            ways.push((Place::Node(other), Place::Node(node)));
+            ways.push((NetworkHost::Node(other), NetworkHost::Node(node)));
         }
     }
     ways
 }
 
 /// Grows a small cluster, shrinks a large one, or replaces a node whose disk is lost.
-fn reconfigure(dice: &mut Dice, world: &World) -> Fault {
+fn reconfigure(dice: &mut SimRng, world: &World) -> Fault {
     let removable = world.removable();
     let voters = world.members().voters.len();
     let next = world.next_node();
@@ -285,20 +285,23 @@ fn reconfigure(dice: &mut Dice, world: &World) -> Fault {
     match lost {
         // With two voters, the survivor would have no quorum.
         Some(node) if voters >= 3 && dice.happens(400) => {
-            let mut orders = vec![Order::Add(next), Order::Remove(node)];
+            let mut orders = vec![MembershipCommand::Add(next), MembershipCommand::Remove(node)];
             if dice.happens(500) {
                 orders.reverse();
             }
             Fault::DiskLost { node, orders }
         }
         _ if voters < VOTERS_MAX => Fault::Members {
-            orders: (next..).take(VOTERS_MAX - voters).map(Order::Add).collect(),
+            orders: (next..)
+                .take(VOTERS_MAX - voters)
+                .map(MembershipCommand::Add)
+                .collect(),
         },
         _ => {
             let first = dice.index(removable.len());
             let leaving = removable.iter().cycle().skip(first).take(VOTERS_MAX - 3);
             Fault::Members {
-                orders: leaving.copied().map(Order::Remove).collect(),
+                orders: leaving.copied().map(MembershipCommand::Remove).collect(),
             }
         }
     }
@@ -315,17 +318,19 @@ mod tests {
     fn kind(fault: &Fault) -> &'static str {
         match fault {
             Fault::Die {
-                death: Death::Killed, ..
+                death: CrashKind::Killed,
+                ..
             } => "killed",
             Fault::Die {
-                death: Death::PowerLoss,
+                death: CrashKind::PowerLoss,
                 ..
             } => "power loss, and a write that is torn",
             Fault::AllDie {
-                death: Death::Killed, ..
+                death: CrashKind::Killed,
+                ..
             } => "all killed",
             Fault::AllDie {
-                death: Death::PowerLoss,
+                death: CrashKind::PowerLoss,
                 ..
             } => "power loss of the whole cluster",
             Fault::Stop { .. } => "stall",
@@ -337,7 +342,9 @@ mod tests {
             },
             Fault::CutDatagrams { .. } => "no datagrams",
             Fault::CutStreams { .. } => "no streams",
-            Fault::Links { lost, .. } if *lost != Lost::Everything => "a link that fails in one direction",
+            Fault::Links { lost, .. } if *lost != LossDirection::Everything => {
+                "a link that fails in one direction"
+            }
             Fault::Links { nodes, side, .. } => match (nodes.len(), side) {
                 (0..=2, Side::Lacs) => "no way to the LACs",
                 (0..=2, Side::Core) => "no way to the core",
@@ -349,14 +356,14 @@ mod tests {
             Fault::ClockJump { .. } => "clock jump",
             Fault::SetWallClock { .. } => "wall clock set",
             Fault::Ordered { request, .. } => match request {
-                Request::Drain(_) => "drain",
-                Request::Undrain(_) => "undrain",
-                Request::Rebalance => "rebalance",
-                Request::PassLead => "leader transfer",
+                OperatorCommand::Drain(_) => "drain",
+                OperatorCommand::Undrain(_) => "undrain",
+                OperatorCommand::Rebalance => "rebalance",
+                OperatorCommand::PassLead => "leader transfer",
             },
             Fault::Members { orders } => match orders[0] {
-                Order::Add(_) => "growth",
-                Order::Remove(_) => "shrinking",
+                MembershipCommand::Add(_) => "growth",
+                MembershipCommand::Remove(_) => "shrinking",
             },
             Fault::DiskLost { .. } => "disk lost, node replaced",
             Fault::LacRestart { .. } => "LAC restart",
@@ -372,14 +379,14 @@ mod tests {
         };
         let mut world = World::new(setup);
         while world.step(Duration::from_secs(4)).is_some() {}
-        let mut dice = Dice::new(1, 1);
+        let mut dice = SimRng::new(1, 1);
         (0..3_000)
             .map(|_| kind(&Fault::draw(&mut dice, &world)))
             .collect()
     }
 
     #[test]
-    fn everything_goes_wrong_that_can() {
+    fn every_kind_of_fault_is_drawn() {
         let of_three = drawn(3);
         let of_five = drawn(5);
         let all: BTreeSet<_> = of_three.union(&of_five).collect();

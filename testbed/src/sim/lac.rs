@@ -17,8 +17,8 @@ use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::{CallEnd, CloseReason, Connection, Event, SessionId, Settings, TunnelId};
 
 use super::configuration::TUNNEL_SECRET;
-use super::facts::{About, Attempt, CallNumber, Fact, Loss};
-use super::rng::Dice;
+use super::facts::{CallNumber, DatagramOrigin, Fact, LossReason, TunnelSerial};
+use super::rng::SimRng;
 
 /// The subscriber of each LAC that requests outgoing calls.
 const OUTGOING: usize = 3;
@@ -30,11 +30,11 @@ const WITH_L2TPV3: u64 = 300;
 pub(super) const COOKIE: usize = 8;
 
 /// How long a closed tunnel keeps acknowledging retransmissions (RFC 2661 §5.7).
-const MOURNING: Duration = Duration::from_secs(31);
+const CLOSED_TUNNEL_LINGER: Duration = Duration::from_secs(31);
 
 /// Probability, per mille, that subscribers never redial after a LAC restart, or after hanging up during
 /// ride-through.
-const STAY_AWAY: u64 = 200;
+const NO_REDIAL_PER_MILLE: u64 = 200;
 
 /// Dialling state of a subscriber.
 #[derive(Clone, Copy, Debug)]
@@ -60,7 +60,7 @@ pub struct Lac {
     line: caller::Lac,
     /// Set if the LAC uses L2TPv3.
     v3: Option<v3::Translator>,
-    attempt: Attempt,
+    attempt: TunnelSerial,
     established: bool,
     has_left: bool,
     /// When to open a new tunnel after this one has closed. The closed tunnel keeps acknowledging until then.
@@ -75,7 +75,7 @@ pub struct Lac {
     /// Time of the next random action of the LAC or a subscriber.
     whim_at: Option<Duration>,
     whim_every: Duration,
-    dice: Dice,
+    dice: SimRng,
     out: Vec<Vec<u8>>,
     facts: Vec<Fact>,
 }
@@ -86,7 +86,7 @@ pub fn address(number: usize) -> SocketAddr {
 }
 
 impl Lac {
-    pub fn new(now: Duration, number: usize, subscribers: usize, mut dice: Dice) -> Self {
+    pub fn new(now: Duration, number: usize, subscribers: usize, mut dice: SimRng) -> Self {
         // The first LAC has IPsec instead of a secret.
         let secret = (number > 0).then(|| TUNNEL_SECRET.into());
         let options = v3::Options {
@@ -134,7 +134,7 @@ impl Lac {
     }
 
     /// Stops the random actions, such as hang-ups.
-    pub fn calm_down(&mut self) {
+    pub fn stop_random_actions(&mut self) {
         self.whim_at = None;
     }
 
@@ -142,8 +142,8 @@ impl Lac {
     pub fn leave(&mut self, now: Duration) {
         self.has_left = true;
         self.line.connection.close(now, ResultCode::new(6));
-        self.end_tunnel(now, Loss::Wanted);
-        self.settle(now);
+        self.end_tunnel(now, LossReason::Wanted);
+        self.process_events(now);
     }
 
     pub fn subscribers_up(&self) -> usize {
@@ -189,7 +189,7 @@ impl Lac {
     }
 
     /// Processes a datagram from the LNS.
-    pub fn handle_input(&mut self, now: Duration, datagram: &[u8], about: About) {
+    pub fn handle_input(&mut self, now: Duration, datagram: &[u8], about: DatagramOrigin) {
         let translated = self
             .v3
             .as_mut()
@@ -198,10 +198,10 @@ impl Lac {
         match header::decode(datagram) {
             Ok(Packet::Control(packet)) => {
                 if packet.header.tunnel == Some(self.line.connection.local()) {
-                    if self.is_of_earlier(packet.header.ns, about) || self.ignores(&packet) {
+                    if self.is_for_earlier_tunnel(packet.header.ns, about) || self.ignores(&packet) {
                         return;
                     }
-                    self.is_ridden_through = matches!(about, About::RideThrough(_));
+                    self.is_ridden_through = matches!(about, DatagramOrigin::RideThrough(_));
                     // Invalid messages are dropped.
                     let _ = self.line.connection.handle_input(now, datagram);
                     self.note_control(packet.header.nr, about);
@@ -218,7 +218,7 @@ impl Lac {
                     .session
                     .and_then(|session| self.line.calls.get_mut(&session));
                 let Some(call) = call else { return };
-                if let About::Call(meant_for) = about {
+                if let DatagramOrigin::Call(meant_for) = about {
                     self.facts.push(Fact::FrameAtLac {
                         lac: self.number,
                         serial: call.serial,
@@ -229,21 +229,25 @@ impl Lac {
             }
             _ => {}
         }
-        self.settle(now);
+        self.process_events(now);
     }
 
     /// Returns whether a message belongs to an earlier tunnel with the same ID. A real LAC that reuses an ID
     /// might accept it in the new tunnel. No LNS can prevent that, so the simulation drops such messages.
-    fn is_of_earlier(&self, ns: u16, about: About) -> bool {
+    fn is_for_earlier_tunnel(&self, ns: u16, about: DatagramOrigin) -> bool {
         match self.line.connection.peer().tunnel {
-            Some(tunnel) => ![About::Tunnel(tunnel), About::RideThrough(tunnel)].contains(&about),
+            Some(tunnel) => ![
+                DatagramOrigin::Tunnel(tunnel),
+                DatagramOrigin::RideThrough(tunnel),
+            ]
+            .contains(&about),
             None => ns != 0,
         }
     }
 
     /// Records a received control message, unless it belongs to an earlier tunnel with the same ID.
-    fn note_control(&mut self, nr: u16, about: About) {
-        if let About::Tunnel(tunnel) = about
+    fn note_control(&mut self, nr: u16, about: DatagramOrigin) {
+        if let DatagramOrigin::Tunnel(tunnel) = about
             && self.line.connection.peer().tunnel == Some(tunnel)
         {
             self.facts.push(Fact::ControlAtLac {
@@ -257,7 +261,7 @@ impl Lac {
 
     pub fn handle_timeout(&mut self, now: Duration) {
         if self.reopen_at.is_some_and(|at| at <= now) {
-            self.begin(now, false);
+            self.open_tunnel(now, false);
         }
         self.line.connection.handle_timeout(now);
         self.mourned.retain(|(until, _)| *until > now);
@@ -269,9 +273,9 @@ impl Lac {
         }
         if self.whim_at.is_some_and(|at| at <= now) {
             self.whim_at = Some(now + self.dice.between(self.whim_every / 8, self.whim_every * 2));
-            self.follow_whim(now);
+            self.do_random_action(now);
         }
-        self.settle(now);
+        self.process_events(now);
     }
 
     pub fn poll_timeout(&self) -> Option<Duration> {
@@ -313,17 +317,17 @@ impl Lac {
     /// Discards all state and opens a new tunnel from the same port, with the same or a new ID. Sometimes the
     /// subscribers do not redial, so that no new call replaces their stale sessions on the LNS.
     pub fn restart(&mut self, now: Duration) {
-        self.end_calls(now, &Loss::Wanted);
-        if self.dice.happens(STAY_AWAY) {
+        self.end_calls(now, &LossReason::Wanted);
+        if self.dice.happens(NO_REDIAL_PER_MILLE) {
             self.subscribers.fill(Subscriber::Away);
         }
         let same = self.dice.happens(500);
-        self.begin(now, same);
+        self.open_tunnel(now, same);
         self.mourned.clear();
-        self.settle(now);
+        self.process_events(now);
     }
 
-    fn begin(&mut self, now: Duration, same_id: bool) {
+    fn open_tunnel(&mut self, now: Duration, same_id: bool) {
         let local = match same_id {
             true => self.line.connection.local(),
             false => loop {
@@ -335,7 +339,7 @@ impl Lac {
         };
         let next = Connection::initiate(self.settings.clone(), now, local);
         let over = std::mem::replace(&mut self.line.connection, next);
-        self.mourned.push((now + MOURNING, over));
+        self.mourned.push((now + CLOSED_TUNNEL_LINGER, over));
         self.attempt += 1;
         self.first_copies.clear();
         (self.established, self.reopen_at) = (false, None);
@@ -343,20 +347,20 @@ impl Lac {
     }
 
     /// Sends an LCP echo for every subscriber, and performs one random action.
-    pub fn bustle(&mut self, now: Duration) {
+    pub fn send_burst(&mut self, now: Duration) {
         if self.whim_at.is_some() {
             self.line
                 .calls
                 .values_mut()
                 .for_each(|call| call.client.send_echo());
-            self.follow_whim(now);
-            self.settle(now);
+            self.do_random_action(now);
+            self.process_events(now);
         }
     }
 
     /// Performs a random action: usually an LCP echo, sometimes a renegotiation, a hang-up or a CDN, and
     /// rarely a StopCCN.
-    fn follow_whim(&mut self, now: Duration) {
+    fn do_random_action(&mut self, now: Duration) {
         let sessions: Vec<_> = self.line.calls.keys().copied().collect();
         let Some(session) = self.dice.pick(&sessions) else {
             return;
@@ -373,7 +377,7 @@ impl Lac {
             160..199 => self.clear_call(now, session),
             199 if self.established => {
                 self.line.connection.close(now, ResultCode::new(6));
-                self.end_tunnel(now, Loss::Wanted);
+                self.end_tunnel(now, LossReason::Wanted);
             }
             _ => {}
         }
@@ -381,15 +385,15 @@ impl Lac {
 
     fn clear_call(&mut self, now: Duration, session: SessionId) {
         if self.line.clear_call(now, session) {
-            self.end_call(now, session, Loss::Wanted);
+            self.end_call(now, session, LossReason::Wanted);
         }
     }
 
-    fn settle(&mut self, now: Duration) {
+    fn process_events(&mut self, now: Duration) {
         while let Some(event) = self.line.connection.poll_event() {
             self.on_event(now, event);
         }
-        self.settle_clients(now);
+        self.poll_clients(now);
         self.place_calls(now);
         self.transmit(now);
     }
@@ -412,15 +416,15 @@ impl Lac {
                 ..
             } => {
                 let loss = match reason {
-                    CallEnd::Local(result) => Loss::Cleared(format!("by itself: {result:?}")),
-                    other => Loss::Cleared(format!("{other:?}")),
+                    CallEnd::Local(result) => LossReason::Cleared(format!("by itself: {result:?}")),
+                    other => LossReason::Cleared(format!("{other:?}")),
                 };
                 self.end_call(now, local, loss);
             }
             Event::Closed(reason) => {
                 let loss = match reason {
-                    CloseReason::NoAnswer => Loss::GaveUp,
-                    other => Loss::Closed(format!("{other:?}")),
+                    CloseReason::NoAnswer => LossReason::GaveUp,
+                    other => LossReason::Closed(format!("{other:?}")),
                 };
                 self.end_tunnel(now, loss);
             }
@@ -428,7 +432,7 @@ impl Lac {
         }
     }
 
-    fn settle_clients(&mut self, now: Duration) {
+    fn poll_clients(&mut self, now: Duration) {
         let sessions: Vec<_> = self.line.calls.keys().copied().collect();
         for session in sessions {
             let call = self.line.calls.get_mut(&session).expect("a call that there is");
@@ -497,13 +501,13 @@ impl Lac {
         self.of_call.insert(local, subscriber);
     }
 
-    fn end_call(&mut self, now: Duration, session: SessionId, loss: Loss) {
+    fn end_call(&mut self, now: Duration, session: SessionId, loss: LossReason) {
         let Some(call) = self.line.calls.remove(&session) else {
             return;
         };
         let is_up = call.client.is_up();
         let before = call.client.events.into_iter().filter_map(|event| match event {
-            ClientEvent::Down(why) => Some(Loss::from(why)),
+            ClientEvent::Down(why) => Some(LossReason::from(why)),
             ClientEvent::Up(_) | ClientEvent::Over => None,
         });
         for loss in before.chain(is_up.then_some(loss)) {
@@ -516,7 +520,7 @@ impl Lac {
         if let Some(subscriber) = self.of_call.remove(&session) {
             // A redial would replace the stale session, and hide a missing audit.
             self.subscribers[subscriber] =
-                match is_up && self.is_ridden_through && self.dice.happens(STAY_AWAY) {
+                match is_up && self.is_ridden_through && self.dice.happens(NO_REDIAL_PER_MILLE) {
                     true => Subscriber::Away,
                     false => Subscriber::Waiting {
                         until: now + self.dice.millis(500, 4_000),
@@ -525,16 +529,16 @@ impl Lac {
         }
     }
 
-    fn end_calls(&mut self, now: Duration, loss: &Loss) {
+    fn end_calls(&mut self, now: Duration, loss: &LossReason) {
         let sessions: Vec<_> = self.line.calls.keys().copied().collect();
         for session in sessions {
             self.end_call(now, session, loss.clone());
         }
     }
 
-    fn end_tunnel(&mut self, now: Duration, loss: Loss) {
+    fn end_tunnel(&mut self, now: Duration, loss: LossReason) {
         self.end_calls(now, &loss);
-        if loss != Loss::Wanted {
+        if loss != LossReason::Wanted {
             self.facts.push(Fact::TunnelLost {
                 lac: self.number,
                 attempt: self.attempt,

@@ -21,7 +21,7 @@ pub enum Side {
 
 /// The direction in which a failed link drops packets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lost {
+pub enum LossDirection {
     Everything,
     ToNode,
     FromNode,
@@ -29,8 +29,8 @@ pub enum Lost {
 
 /// One failure of a link.
 #[derive(Clone, Copy, Debug)]
-pub struct Break {
-    pub lost: Lost,
+pub struct LinkFailure {
+    pub lost: LossDirection,
     pub lasts: Duration,
     /// Time until BFD detects the failure.
     pub noticed_after: Duration,
@@ -45,17 +45,17 @@ struct Link {
     /// Packets from the node are dropped until this time.
     mute_until: Duration,
     /// Periods without routes, sorted and non-overlapping.
-    gaps: Vec<Gap>,
+    gaps: Vec<RouteOutage>,
 }
 
 /// A period without routes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Gap {
+pub struct RouteOutage {
     pub from: Duration,
     pub until: Duration,
 }
 
-impl Gap {
+impl RouteOutage {
     pub fn is_over(self, now: Duration) -> bool {
         self.until <= now
     }
@@ -66,18 +66,18 @@ impl Gap {
 pub struct Links(BTreeMap<(u64, Side), Link>);
 
 impl Links {
-    pub fn fail(&mut self, now: Duration, node: u64, side: Side, failure: Break) {
+    pub fn fail(&mut self, now: Duration, node: u64, side: Side, failure: LinkFailure) {
         let link = self.0.entry((node, side)).or_default();
         let end = now + failure.lasts;
-        if failure.lost != Lost::FromNode {
+        if failure.lost != LossDirection::FromNode {
             link.deaf_until = end.max(link.deaf_until);
         }
-        if failure.lost != Lost::ToNode {
+        if failure.lost != LossDirection::ToNode {
             link.mute_until = end.max(link.mute_until);
         }
         // A failure that ends before BFD detects it does not remove routes.
         if failure.noticed_after < failure.lasts {
-            link.add(Gap {
+            link.add(RouteOutage {
                 from: now + failure.noticed_after,
                 until: end + failure.settled_after,
             });
@@ -96,14 +96,14 @@ impl Links {
     }
 
     /// Returns the current or most recent period without routes.
-    pub fn last_gap(&self, now: Duration, node: u64, side: Side) -> Option<Gap> {
+    pub fn last_gap(&self, now: Duration, node: u64, side: Side) -> Option<RouteOutage> {
         let gaps = &self.0.get(&(node, side))?.gaps;
         gaps.iter().rev().find(|gap| gap.from <= now).copied()
     }
 
     /// Returns the start of the latest route outage. Outages that are at most `pause` apart are treated as
     /// one.
-    pub fn troubled_since(&self, now: Duration, node: u64, side: Side, pause: Duration) -> Option<Duration> {
+    pub fn outage_start(&self, now: Duration, node: u64, side: Side, pause: Duration) -> Option<Duration> {
         let gaps = &self.0.get(&(node, side))?.gaps;
         let mut begun = gaps.iter().rev().filter(|gap| gap.from <= now);
         let last = begun.next()?.from;
@@ -129,14 +129,14 @@ impl Links {
     }
 
     /// Returns when the last scheduled route outage ends.
-    pub fn whole_from(&self) -> Duration {
+    pub fn restored_at(&self) -> Duration {
         let ends = self.0.values().filter_map(|link| Some(link.gaps.last()?.until));
         ends.max().unwrap_or_default()
     }
 }
 
 impl Link {
-    fn add(&mut self, gap: Gap) {
+    fn add(&mut self, gap: RouteOutage) {
         self.gaps.push(gap);
         self.gaps.sort_by_key(|gap| gap.from);
         self.gaps.dedup_by(|next, last| {
@@ -157,8 +157,8 @@ mod tests {
         Duration::from_millis(millis)
     }
 
-    fn failure(lost: Lost, lasts: u64) -> Break {
-        Break {
+    fn failure(lost: LossDirection, lasts: u64) -> LinkFailure {
+        LinkFailure {
             lost,
             lasts: ms(lasts),
             noticed_after: ms(200),
@@ -169,7 +169,7 @@ mod tests {
     #[test]
     fn packets_are_lost_first_and_routes_return_last() {
         let mut links = Links::default();
-        links.fail(ms(0), 1, Side::Lacs, failure(Lost::ToNode, 3_000));
+        links.fail(ms(0), 1, Side::Lacs, failure(LossDirection::ToNode, 3_000));
         let of = |now| {
             (
                 links.carries_to_node(ms(now), 1, Side::Lacs),
@@ -182,17 +182,22 @@ mod tests {
         assert_eq!(of(3_999), (false, false, false));
         assert_eq!(of(4_000), (true, true, true));
         assert!(links.has_routes(ms(300), 1, Side::Core) && links.has_routes(ms(300), 2, Side::Lacs));
-        assert_eq!(links.whole_from(), ms(4_000));
+        assert_eq!(links.restored_at(), ms(4_000));
     }
 
     #[test]
-    fn a_short_failure_goes_unnoticed_and_overlapping_ones_are_one() {
+    fn short_failures_keep_routes_and_overlapping_ones_merge() {
         let mut links = Links::default();
-        links.fail(ms(0), 1, Side::Core, failure(Lost::Everything, 150));
+        links.fail(ms(0), 1, Side::Core, failure(LossDirection::Everything, 150));
         assert_eq!(links.last_gap(ms(10_000), 1, Side::Core), None);
-        links.fail(ms(1_000), 1, Side::Core, failure(Lost::Everything, 3_000));
-        links.fail(ms(2_000), 1, Side::Core, failure(Lost::FromNode, 5_000));
-        let gap = Gap {
+        links.fail(
+            ms(1_000),
+            1,
+            Side::Core,
+            failure(LossDirection::Everything, 3_000),
+        );
+        links.fail(ms(2_000), 1, Side::Core, failure(LossDirection::FromNode, 5_000));
+        let gap = RouteOutage {
             from: ms(1_200),
             until: ms(8_000),
         };

@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::rng::Dice;
-use super::setup::Weather;
+use super::rng::SimRng;
+use super::setup::NetworkConditions;
 
 /// A connection between nodes is dropped after this long without traffic.
-const SILENCE: Duration = Duration::from_secs(2);
+const STREAM_TIMEOUT: Duration = Duration::from_secs(2);
 /// Delay that a TCP retransmission adds.
-const RETRANSMITTED: Duration = Duration::from_millis(200);
+const RETRANSMIT_DELAY: Duration = Duration::from_millis(200);
 
 /// An endpoint in the simulated network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Place {
+pub enum NetworkHost {
     Node(u64),
     Lac(usize),
 }
@@ -21,25 +21,25 @@ pub enum Place {
 /// The network between the nodes, and between nodes and LACs.
 #[derive(Debug)]
 pub struct Network {
-    inside: Weather,
-    outside: Weather,
+    inside: NetworkConditions,
+    outside: NetworkConditions,
     /// Blocked paths by (source, destination), each with the time at which it recovers.
-    cut: BTreeMap<(Place, Place), Duration>,
+    cut: BTreeMap<(NetworkHost, NetworkHost), Duration>,
     /// Paths that are blocked only for datagrams.
-    without_datagrams: BTreeMap<(Place, Place), Duration>,
+    without_datagrams: BTreeMap<(NetworkHost, NetworkHost), Duration>,
     /// Paths that are blocked only for streams.
-    without_streams: BTreeMap<(Place, Place), Duration>,
+    without_streams: BTreeMap<(NetworkHost, NetworkHost), Duration>,
     /// Every packet between nodes takes this much longer.
     distance: Duration,
     /// Number of changes to the router's ECMP hash.
     shuffles: u64,
-    dice: Dice,
+    dice: SimRng,
     /// Hash of all packets sent, in order. Two runs with the same seed have the same digest.
     digest: u64,
 }
 
 impl Network {
-    pub fn new(inside: Weather, outside: Weather, dice: Dice) -> Self {
+    pub fn new(inside: NetworkConditions, outside: NetworkConditions, dice: SimRng) -> Self {
         Self {
             inside,
             outside,
@@ -63,25 +63,25 @@ impl Network {
     }
 
     /// Blocks all traffic from `from` to `to` until `until`.
-    pub fn cut(&mut self, from: Place, to: Place, until: Duration) {
+    pub fn cut(&mut self, from: NetworkHost, to: NetworkHost, until: Duration) {
         let end = self.cut.entry((from, to)).or_default();
         *end = until.max(*end);
     }
 
     /// Blocks datagrams, but not streams, from `from` to `to` until `until`.
-    pub fn cut_datagrams(&mut self, from: Place, to: Place, until: Duration) {
+    pub fn cut_datagrams(&mut self, from: NetworkHost, to: NetworkHost, until: Duration) {
         let end = self.without_datagrams.entry((from, to)).or_default();
         *end = until.max(*end);
     }
 
     /// Blocks streams, but not datagrams, from `from` to `to` until `until`.
-    pub fn cut_streams(&mut self, from: Place, to: Place, until: Duration) {
+    pub fn cut_streams(&mut self, from: NetworkHost, to: NetworkHost, until: Duration) {
         let end = self.without_streams.entry((from, to)).or_default();
         *end = until.max(*end);
     }
 
     /// Returns when the last block between two endpoints ends, in either direction.
-    pub fn whole_from(&self, one: Place, other: Place) -> Duration {
+    pub fn restored_at(&self, one: NetworkHost, other: NetworkHost) -> Duration {
         let cuts = [&self.cut, &self.without_datagrams, &self.without_streams];
         let ends = cuts
             .iter()
@@ -125,18 +125,18 @@ impl Network {
     pub fn send(
         &mut self,
         now: Duration,
-        from: Place,
-        to: Place,
+        from: NetworkHost,
+        to: NetworkHost,
         octets: &[u8],
         stream: bool,
     ) -> Vec<Duration> {
-        self.note(now, from, to, octets);
+        self.update_digest(now, from, to, octets);
         let of_streams = self.without_streams.get(&(from, to)).filter(|_| stream);
         let cut = self.cut.get(&(from, to)).max(of_streams);
         if let Some(left) = cut.and_then(|until| until.checked_sub(now)) {
             // A connection survives a short partition, and delivers the data afterwards.
-            let late = left + self.dice.between(Duration::ZERO, RETRANSMITTED);
-            return if stream && left < SILENCE {
+            let late = left + self.dice.between(Duration::ZERO, RETRANSMIT_DELAY);
+            return if stream && left < STREAM_TIMEOUT {
                 vec![late]
             } else {
                 Vec::new()
@@ -146,7 +146,7 @@ impl Network {
         if !stream && blocked.is_some_and(|until| now < *until) {
             return Vec::new();
         }
-        let inside = matches!((from, to), (Place::Node(_), Place::Node(_)));
+        let inside = matches!((from, to), (NetworkHost::Node(_), NetworkHost::Node(_)));
         let weather = if inside { self.inside } else { self.outside };
         let distance = if inside { self.distance } else { Duration::ZERO };
         let trip = distance + self.dice.between(weather.least, weather.most);
@@ -154,7 +154,7 @@ impl Network {
         let twice = self.dice.happens(weather.duplication);
         let late = self.dice.happens(weather.reordering);
         match (stream, lost) {
-            (true, true) => vec![trip + RETRANSMITTED],
+            (true, true) => vec![trip + RETRANSMIT_DELAY],
             (false, true) => Vec::new(),
             (true, false) => vec![trip],
             (false, false) => {
@@ -167,10 +167,10 @@ impl Network {
         }
     }
 
-    fn note(&mut self, now: Duration, from: Place, to: Place, octets: &[u8]) {
+    fn update_digest(&mut self, now: Duration, from: NetworkHost, to: NetworkHost, octets: &[u8]) {
         let place = |place| match place {
-            Place::Node(node) => node << 1,
-            Place::Lac(lac) => (lac as u64) << 1 | 1,
+            NetworkHost::Node(node) => node << 1,
+            NetworkHost::Lac(lac) => (lac as u64) << 1 | 1,
         };
         let head = [now.as_nanos() as u64, place(from), place(to)].map(u64::to_be_bytes);
         self.digest = fnv(octets, fnv(&head.concat(), self.digest));

@@ -17,7 +17,7 @@ mod table;
 pub mod trunks;
 mod wire;
 
-pub use machine::{Arrival, Death, Machine};
-pub use process::{Out, Process};
+pub use machine::{CrashKind, Machine, ProcessInput};
+pub use process::{Process, ProcessOutput};
 pub use reachability::Routes;
-pub use wire::Wire;
+pub use wire::NodeMessage;

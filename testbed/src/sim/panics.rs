@@ -11,7 +11,7 @@ thread_local! {
 }
 
 /// Installs a panic hook that records real panics per thread and does not print injected ones.
-pub fn watch() {
+pub fn install_hook() {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
         let print = std::panic::take_hook();

@@ -13,13 +13,13 @@ use holdfast_protocol::iana::call_result;
 use holdfast_protocol::message::{Cdn, Message, Occn, Sccrq};
 use holdfast_protocol::{CloseReason, Connection, Event, ExtendedEvent, SessionId, Settings, TunnelId};
 
-use super::facts::{Fact, Loss};
-use super::rng::Dice;
+use super::facts::{Fact, LossReason};
+use super::rng::SimRng;
 
 /// Last address octet of the first remote LNS. This octet distinguishes remote LNSs from LACs.
-const FIRST: u8 = 200;
+const FIRST_HOST_OCTET: u8 = 200;
 /// How long a closed tunnel keeps acknowledging retransmissions (RFC 2661 §5.7).
-pub const MOURNING: Duration = Duration::from_secs(31);
+pub const CLOSED_TUNNEL_LINGER: Duration = Duration::from_secs(31);
 /// A silent tunnel gets a HELLO after this time.
 const HELLO_INTERVAL: Duration = Duration::from_secs(15);
 /// Interval between LCP echoes. A link ends one interval after `ECHO_FAILURES` unanswered echoes.
@@ -28,7 +28,7 @@ pub const ECHO_FAILURES: u32 = 3;
 
 /// Returns the address of the remote LNS of site `line`. The next LNS has the index after the last site.
 pub fn address(line: usize) -> SocketAddr {
-    SocketAddr::from((Ipv4Addr::new(203, 0, 113, FIRST + line as u8), 1701))
+    SocketAddr::from((Ipv4Addr::new(203, 0, 113, FIRST_HOST_OCTET + line as u8), 1701))
 }
 
 /// One tunnel with its calls.
@@ -49,7 +49,7 @@ struct Call {
 
 /// A simulated remote LNS with its tunnels.
 #[derive(Debug)]
-pub struct Far {
+pub struct RemoteLns {
     pub line: usize,
     pub address: SocketAddr,
     /// `true` for the next LNS, which terminates subscriber sessions, and `false` for a site-to-site peer.
@@ -58,13 +58,13 @@ pub struct Far {
     taken: u32,
     tunnels: Vec<Tunnel>,
     echoes: bool,
-    dice: Dice,
+    dice: SimRng,
     out: Vec<Vec<u8>>,
     facts: Vec<Fact>,
 }
 
-impl Far {
-    pub fn new(line: usize, serves: bool, echoes: bool, dice: Dice) -> Self {
+impl RemoteLns {
+    pub fn new(line: usize, serves: bool, echoes: bool, dice: SimRng) -> Self {
         Self {
             line,
             address: address(line),
@@ -86,7 +86,7 @@ impl Far {
     }
 
     /// Returns whether this is a site-to-site peer, which should have one open link.
-    pub fn is_of_line(&self) -> bool {
+    pub fn is_site_peer(&self) -> bool {
         !self.serves
     }
 
@@ -99,7 +99,7 @@ impl Far {
                         .tunnels
                         .iter()
                         .position(|tunnel| tunnel.connection.local() == id),
-                    None => self.take_first(now, packet.body),
+                    None => self.handle_sccrq(now, packet.body),
                 };
                 if let Some(tunnel) = wanted {
                     // Invalid messages are dropped.
@@ -117,11 +117,11 @@ impl Far {
             }
             Err(_) => {}
         }
-        self.settle(now);
+        self.process_events(now);
     }
 
     /// Opens a tunnel for a new SCCRQ. For a retransmitted SCCRQ, returns the index of the existing tunnel.
-    fn take_first(&mut self, now: Duration, body: &[u8]) -> Option<usize> {
+    fn handle_sccrq(&mut self, now: Duration, body: &[u8]) -> Option<usize> {
         let Ok(Message::Sccrq(sccrq)) = Message::decode(body, &Context::default()) else {
             return None;
         };
@@ -158,7 +158,7 @@ impl Far {
                 link.handle_timeout(now);
             }
         }
-        self.settle(now);
+        self.process_events(now);
     }
 
     pub fn poll_timeout(&self) -> Option<Duration> {
@@ -177,7 +177,7 @@ impl Far {
         std::mem::take(&mut self.facts)
     }
 
-    fn settle(&mut self, now: Duration) {
+    fn process_events(&mut self, now: Duration) {
         let method = match self.serves {
             true => AuthMethod::Pap,
             false => AuthMethod::ChapMd5,
@@ -215,8 +215,8 @@ impl Far {
                     other => panic!("the far end places no calls: {other:?}"),
                 }
             }
-            let (links, line) = (tunnel.settle_links(now, self.serves, &mut self.out), self.line);
-            if links.contains(&Loss::GaveUp) {
+            let (links, line) = (tunnel.poll_links(now, self.serves, &mut self.out), self.line);
+            if links.contains(&LossReason::GaveUp) {
                 self.facts.push(Fact::EchoesLost { line });
             }
             // The LACs report losses of switched sessions, so the next LNS does not.
@@ -270,7 +270,7 @@ impl Tunnel {
         event: Event,
         link: &Arc<LinkConfig>,
         (seed, number): (u64, u32),
-    ) -> Vec<Loss> {
+    ) -> Vec<LossReason> {
         match event {
             Event::CallRequested { peer, .. } => {
                 let call = Call::new(peer, number);
@@ -286,14 +286,14 @@ impl Tunnel {
                 Vec::new()
             }
             Event::CallClosed { local, reason, .. } => self
-                .end(&Loss::Cleared(format!("{reason:?}")), |call| {
+                .end(&LossReason::Cleared(format!("{reason:?}")), |call| {
                     Some(call.local) == local
                 }),
             Event::Closed(reason) => {
-                self.until = Some(now + MOURNING);
+                self.until = Some(now + CLOSED_TUNNEL_LINGER);
                 let loss = match reason {
-                    CloseReason::NoAnswer => Loss::GaveUp,
-                    other => Loss::Closed(format!("{other:?}")),
+                    CloseReason::NoAnswer => LossReason::GaveUp,
+                    other => LossReason::Closed(format!("{other:?}")),
                 };
                 self.end(&loss, |_| true)
             }
@@ -302,13 +302,13 @@ impl Tunnel {
     }
 
     /// Removes the matching calls, and returns `loss` once for each that had an open link.
-    fn end(&mut self, loss: &Loss, which: impl Fn(&Call) -> bool) -> Vec<Loss> {
+    fn end(&mut self, loss: &LossReason, which: impl Fn(&Call) -> bool) -> Vec<LossReason> {
         let over = self.calls.extract_if(.., |call| which(call));
         let open = over.filter(|call| call.link.as_ref().is_some_and(|link| link.row().is_some()));
         open.map(|_| loss.clone()).collect()
     }
 
-    fn settle_links(&mut self, now: Duration, serves: bool, out: &mut Vec<Vec<u8>>) -> Vec<Loss> {
+    fn poll_links(&mut self, now: Duration, serves: bool, out: &mut Vec<Vec<u8>>) -> Vec<LossReason> {
         let Some(to) = self.connection.peer().tunnel else {
             return Vec::new();
         };
@@ -324,12 +324,12 @@ impl Tunnel {
                     }
                     Output::Commit { serial, transition } => {
                         if let Transition::Leave { ending } = transition {
-                            lost.push(ending.map_or(Loss::Renegotiated, |_| Loss::Terminated));
+                            lost.push(ending.map_or(LossReason::Renegotiated, |_| LossReason::Terminated));
                         }
                         link.commit_accepted(now, serial);
                     }
                     Output::Finished(Cause::EchoTimeout) => {
-                        lost.push(Loss::GaveUp);
+                        lost.push(LossReason::GaveUp);
                         over.push(call.local);
                     }
                     Output::Finished(_) if serves => over.push(call.local),

@@ -5,9 +5,9 @@ use std::time::Duration;
 /// A deterministic random number generator. It uses SplitMix64 for speed, because a run draws millions of
 /// numbers.
 #[derive(Clone, Debug)]
-pub struct Dice(u64);
+pub struct SimRng(u64);
 
-impl Dice {
+impl SimRng {
     /// Creates the generator of one component. Each has its own stream, so that an extra draw in one does not
     /// affect the others.
     pub fn new(seed: u64, part: u64) -> Self {

@@ -13,18 +13,18 @@ use super::world::World;
 use crate::invariants::{Invariants, Violation};
 
 /// New calls must succeed within this time after the fault phase.
-const NEW_SERVICE: Duration = Duration::from_secs(30);
+const NEW_CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time after the fault phase until all peers have detected all failures. Covers a LAC's HELLO interval plus
 /// 31 s of retransmissions.
-const QUIET: Duration = Duration::from_secs(120);
+const QUIET_PERIOD: Duration = Duration::from_secs(120);
 /// A closed tunnel stays in the table for 31 s, to acknowledge retransmissions.
 const CLEANUP: Duration = Duration::from_secs(40);
 /// Number of recent injected faults in a failure report.
-const TRAIL: usize = 12;
+const REPORTED_FAULTS: usize = 12;
 
 /// Result of one simulation run.
 #[derive(Debug)]
-pub struct Run {
+pub struct RunResult {
     pub seed: u64,
     /// Virtual time.
     pub time: Duration,
@@ -49,10 +49,10 @@ pub struct Failure {
 }
 
 /// Runs a seed.
-pub fn run(setup: &Setup) -> Run {
+pub fn run(setup: &Setup) -> RunResult {
     let mut world = World::new(setup.clone());
     // Report a panic like any other violation. Afterwards the world is only read.
-    let outcome = catch_unwind(AssertUnwindSafe(|| play(&mut world, setup)));
+    let outcome = catch_unwind(AssertUnwindSafe(|| run_phases(&mut world, setup)));
     let violation = outcome.unwrap_or_else(|_| panics::check()).err();
     let failure = violation.map(|Violation { invariant, what }| Failure {
         invariant,
@@ -62,16 +62,16 @@ pub fn run(setup: &Setup) -> Run {
             .trail
             .iter()
             .rev()
-            .take(TRAIL)
+            .take(REPORTED_FAULTS)
             .rev()
             .map(|(at, what)| format!("{:.3} s {what}", at.as_secs_f64()))
             .collect(),
     });
-    Run {
+    RunResult {
         seed: setup.seed,
         time: world.now(),
         steps: world.steps(),
-        orders: world.orders_done(),
+        orders: world.membership_changes_done(),
         digest: world.digest(),
         metrics: world.metrics.clone(),
         failure,
@@ -85,7 +85,7 @@ fn print_facts(now: Duration, facts: &[Fact]) {
     }
 }
 
-fn play(world: &mut World, setup: &Setup) -> Result<(), Violation> {
+fn run_phases(world: &mut World, setup: &Setup) -> Result<(), Violation> {
     let mut invariants = Invariants::default();
     let mut until = |world: &mut World, end| -> Result<(), Violation> {
         while let Some(facts) = world.step(end) {
@@ -102,23 +102,26 @@ fn play(world: &mut World, setup: &Setup) -> Result<(), Violation> {
         Ok(())
     };
     until(world, setup.troubled)?;
-    world.calm_down();
+    world.end_faults();
     let fresh = world.add_lac();
-    until(world, setup.troubled + NEW_SERVICE)?;
+    until(world, setup.troubled + NEW_CALL_TIMEOUT)?;
     // With a small pool, stale sessions may hold all addresses for longer than this.
     if !setup.tight {
         crate::invariants::service::new_calls(world, fresh)?;
     }
-    until(world, setup.troubled + QUIET)?;
-    crate::invariants::service::everybody(world)?;
-    crate::invariants::service::lines(world)?;
+    until(world, setup.troubled + QUIET_PERIOD)?;
+    crate::invariants::service::all_online(world)?;
+    crate::invariants::service::sites_up(world)?;
     // Calls that were cleared during ride-through stay in the table until their audit is over.
-    if !world.discarded().is_empty() && crate::invariants::service::rows_are_clients(world).is_err() {
-        until(world, setup.troubled + QUIET + crate::invariants::AUDIT)?;
+    if !world.discarded().is_empty() && crate::invariants::service::rows_match_subscribers(world).is_err() {
+        until(
+            world,
+            setup.troubled + QUIET_PERIOD + crate::invariants::AUDIT_DURATION,
+        )?;
     }
-    crate::invariants::service::rows_are_clients(world)?;
-    crate::invariants::service::orders(world)?;
-    crate::invariants::service::engines(world)?;
+    crate::invariants::service::rows_match_subscribers(world)?;
+    crate::invariants::service::no_pending_coa(world)?;
+    crate::invariants::service::sessions_have_engines(world)?;
     if setup.billing {
         world.dismiss_lacs();
         until(world, world.now() + CLEANUP)?;

@@ -1,5 +1,6 @@
-//! Runs the daemon's engines without threads, sockets or actix: the session table, the shards, their tunnels and sessions, and the packet
-//! classifier. It decides nothing itself. The simulation's nodes and the tests in `tests/lns` are built on it.
+//! Runs the daemon's engines without threads, sockets or actix: the session table, the shards, their tunnels
+//! and sessions, and the packet classifier. It decides nothing itself. The simulation's nodes and the tests
+//! in `tests/lns` are built on it.
 //!
 //! ```text
 //!  datagram --> classifier --> shard --mail--> tunnels, sessions --requests--> caller --> table
@@ -18,26 +19,28 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use holdfast_aaa::Filters;
-use holdfast_aaa::radius::client::Ask;
+use holdfast_aaa::radius::client::RadiusRequest;
 use holdfast_cluster::records::SessionRow;
 use holdfast_cluster::{NodeId, Refusal, Replica, Verdict};
 use holdfast_config::Config;
-use holdfast_control::engine::{Clock, Restore, SessionEngine, SharedState, Surroundings, TunnelEngine};
+use holdfast_control::engine::{
+    Clock, ControlPlaneState, EngineHandles, Restore, SessionEngine, TunnelEngine,
+};
 use holdfast_dataplane::ethernet::Vlan;
 use holdfast_dataplane::ethernet::frame::Tag;
-use holdfast_dataplane::mppe::Chain;
+use holdfast_dataplane::mppe::KeyChain;
 use holdfast_io::Inbound;
 use holdfast_lns::entropy::Entropy;
 use holdfast_protocol::{SessionIds, TunnelId};
 use holdfast_runtime::members::{ClusterView, relay_codec};
 use holdfast_runtime::messages::ShardSender;
-use holdfast_runtime::peers::Passed;
-use holdfast_runtime::radius_sockets::Taker;
+use holdfast_runtime::peers::AnchoredPacket;
+use holdfast_runtime::radius_sockets::OutcomeCallback;
 use holdfast_runtime::table::ReplyTo;
 use holdfast_runtime::table::engine::TableEngine;
-use holdfast_runtime::table::forwarding::route_sync::Reach;
+use holdfast_runtime::table::forwarding::route_sync::RouteSync;
 use holdfast_runtime::table::indexes::directory::Directory;
-use holdfast_runtime::table::thread::handle::{self, Request, TableEnd, take_command};
+use holdfast_runtime::table::thread::handle::{self, Request, TableReceiver, take_command};
 use holdfast_telemetry::metrics::Metrics;
 use tokio::sync::oneshot;
 
@@ -45,7 +48,7 @@ use self::actors::Shard;
 use self::packets::Packets;
 
 /// How long a process waits for the result of its `Take` before it proposes another.
-const TAKE_PATIENCE: Duration = Duration::from_millis(500);
+const TAKE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A packet that the node sends, or an internal event that tests check.
 pub enum Event {
@@ -72,7 +75,7 @@ pub enum Event {
         /// The state machine's copy of the row, if the session's own state machine sent the frame.
         known: Option<Arc<SessionRow>>,
     },
-    AskRadius(SessionIds, Box<Ask>, Taker),
+    AskRadius(SessionIds, Box<RadiusRequest>, OutcomeCallback),
     /// A session's state machine has been started from its row.
     Begun(SessionIds),
     /// The table has rejected a session's change.
@@ -85,7 +88,7 @@ pub enum Event {
     Granted(SessionIds, Ipv4Addr),
     /// MPPE packets were encrypted, from this position up to this number.
     KeysUsed {
-        from: Chain,
+        from: KeyChain,
         until: u64,
     },
 }
@@ -98,7 +101,7 @@ impl std::fmt::Debug for Event {
 
 /// Parameters for [`Runtime::new`].
 #[derive(Debug)]
-pub struct Start {
+pub struct RuntimeParams {
     pub node: NodeId,
     pub now: Duration,
     /// `[node] shards` must not be 0.
@@ -125,7 +128,7 @@ impl Clock for VirtualClock {
 
 /// A proposed `Take` whose result is pending.
 #[derive(Debug)]
-struct Taking {
+struct PendingTake {
     until: Duration,
     incarnation: u64,
     verdict: oneshot::Receiver<Verdict>,
@@ -134,27 +137,27 @@ struct Taking {
 /// The engines of one daemon process, driven on a single thread in virtual time.
 #[derive(Debug)]
 pub struct Runtime {
-    pub shared: Arc<SharedState>,
+    pub shared: Arc<ControlPlaneState>,
     /// The caller passes it the requests, and drives its replica.
     pub table: TableEngine,
-    requests: TableEnd,
+    requests: TableReceiver,
     clock: Arc<VirtualClock>,
     packets: Packets,
     shards: Vec<Shard>,
-    taking: Option<Taking>,
+    taking: Option<PendingTake>,
     events: Vec<Event>,
 }
 
 impl Runtime {
     /// Creates the runtime from the replica's table. It owns no groups before [`Self::take_groups`].
-    pub fn new(start: Start) -> Self {
-        let Start { config, replica, .. } = start;
+    pub fn new(start: RuntimeParams) -> Self {
+        let RuntimeParams { config, replica, .. } = start;
         let (table, requests) = handle::channel(start.node, start.metrics.clone());
         let (senders, inboxes): (Vec<_>, Vec<_>) =
             (0..config.node.shards).map(|_| ShardSender::channel()).unzip();
         let clock = Arc::new(VirtualClock::default());
         clock.0[0].store(start.now.as_nanos() as u64, Relaxed);
-        let surroundings = Surroundings {
+        let surroundings = EngineHandles {
             config: Arc::new(ArcSwap::new(config.clone())),
             table,
             directory: Arc::new(Directory::new(senders.len())),
@@ -163,9 +166,9 @@ impl Runtime {
             clock: clock.clone(),
             metrics: start.metrics,
         };
-        let shared = Arc::new(SharedState::new(surroundings, replica.table(), true));
+        let shared = Arc::new(ControlPlaneState::new(surroundings, replica.table(), true));
         let packets = Packets::new(&config);
-        let reach = Reach::default();
+        let reach = RouteSync::default();
         let filters = Arc::new(Filters::new(&config.filters, &Filters::default()));
         let mut forwarding = shared.forwarding(Box::new(packets.clone()), reach, filters);
         forwarding.rebuild(start.now, replica.table());
@@ -226,8 +229,8 @@ impl Runtime {
                     self.shared.cluster.is_some(),
                 );
                 let (waiter, verdict) = oneshot::channel();
-                self.taking = Some(Taking {
-                    until: now + TAKE_PATIENCE,
+                self.taking = Some(PendingTake {
+                    until: now + TAKE_TIMEOUT,
                     incarnation: take.incarnation,
                     verdict,
                 });
@@ -258,8 +261,11 @@ impl Runtime {
     }
 
     /// Processes an anchored session's packet that another node has forwarded.
-    pub fn handle_passed(&mut self, passed: Passed) {
-        if let Some(packet) = self.packets.take_passed(&self.shared, passed, &mut self.events) {
+    pub fn handle_passed(&mut self, passed: AnchoredPacket) {
+        if let Some(packet) = self
+            .packets
+            .handle_inter_node_packet(&self.shared, passed, &mut self.events)
+        {
             self.handle_packet(packet);
         }
     }
@@ -288,7 +294,7 @@ impl Runtime {
     }
 
     pub fn take_events(&mut self) -> Vec<Event> {
-        self.events.retain(|event| self.packets.lets_leave(event));
+        self.events.retain(|event| self.packets.may_send(event));
         std::mem::take(&mut self.events)
     }
 

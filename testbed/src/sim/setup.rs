@@ -9,11 +9,11 @@ use holdfast_cluster::limits::ISOLATION_LIMIT_S;
 use ipnet::Ipv4Net;
 
 use super::Bug;
-use super::rng::Dice;
+use super::rng::SimRng;
 
 /// Loss, duplication and reordering rates per mille, and the minimum and maximum delay.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Weather {
+pub struct NetworkConditions {
     pub loss: u64,
     pub duplication: u64,
     pub reordering: u64,
@@ -36,7 +36,7 @@ pub struct Setup {
     /// Whether the faults include failed router links, and blocked streams between nodes while datagrams
     /// pass.
     pub wayward: bool,
-    /// Whether nodes become slow and timers change; see [`super::Sickness`].
+    /// Whether nodes become slow and timers change; see [`super::TimingFault`].
     pub sick: bool,
     /// Whether nodes take their share of the groups back after a restart or sickness.
     pub reclaims: bool,
@@ -57,9 +57,9 @@ pub struct Setup {
     /// Length of the fault phase in virtual time. A quiet phase follows.
     pub troubled: Duration,
     /// Network conditions between the nodes.
-    pub inside: Weather,
+    pub inside: NetworkConditions,
     /// Network conditions between the LACs and the nodes.
-    pub outside: Weather,
+    pub outside: NetworkConditions,
     /// Whether the first LAC's sessions are switched to a next LNS.
     pub onward: bool,
     /// Mean time between two faults.
@@ -111,7 +111,7 @@ impl Setup {
     }
 
     fn with_short_faults(seed: u64, nodes: Option<u64>, minutes: u64, bug: Option<Bug>) -> Self {
-        let mut cast = Dice::new(seed, 5);
+        let mut cast = SimRng::new(seed, 5);
         let reconfigured = cast.happens(250);
         let hasty = cast.happens(100);
         let drawn = match cast.below(20) {
@@ -120,17 +120,17 @@ impl Setup {
             _ => (5, None),
         };
         let (nodes, witness) = nodes.map_or(drawn, |nodes| (nodes, None));
-        let mut dice = Dice::new(seed, 1);
+        let mut dice = SimRng::new(seed, 1);
         let millis = Duration::from_millis;
         let rough = dice.happens(500);
         let lossy = dice.happens(500);
-        let percent = |dice: &mut Dice, yes: bool| if yes { dice.below(50) } else { 0 };
+        let percent = |dice: &mut SimRng, yes: bool| if yes { dice.below(50) } else { 0 };
         let (lacs, subscribers) = (2 + dice.index(4), 2 + dice.index(6));
         // Parameters that were added later use separate generators, so that they do not change the other
         // parameters of a seed.
-        let mut dice_of_pool = Dice::new(seed, 4);
+        let mut dice_of_pool = SimRng::new(seed, 4);
         let tight = dice_of_pool.happens(500);
-        let mut dice_of_ways = Dice::new(seed, 7);
+        let mut dice_of_ways = SimRng::new(seed, 7);
         let crowded = dice_of_pool.happens(300) || bug == Some(Bug::BlockLeasedTwice);
         // Planted bugs unrelated to reachability are found in fewer seeds without link faults.
         let wayward = bug.map_or(dice_of_ways.happens(700), Bug::is_of_ways);
@@ -147,24 +147,24 @@ impl Setup {
             reclaims: bug.is_none() && matches!(seed % 16, 11 | 13),
             outages: false,
             default_route: dice_of_ways.happens(500),
-            shards: 1 + Dice::new(seed, 11).index(2),
+            shards: 1 + SimRng::new(seed, 11).index(2),
             meddled: true,
             lacs,
             subscribers,
-            lines: Dice::new(seed, 8).index(3),
+            lines: SimRng::new(seed, 8).index(3),
             pseudowires: 2 * u16::from(
-                bug.map_or(Dice::new(seed, 12).happens(500), |bug| bug == Bug::TrunkShared),
+                bug.map_or(SimRng::new(seed, 12).happens(500), |bug| bug == Bug::TrunkShared),
             ),
-            onward: Dice::new(seed, 9).happens(500),
+            onward: SimRng::new(seed, 9).happens(500),
             troubled: Duration::from_secs(60 * minutes),
-            inside: Weather {
+            inside: NetworkConditions {
                 loss: percent(&mut dice, rough),
                 duplication: percent(&mut dice, rough),
                 reordering: percent(&mut dice, rough),
                 least: Duration::from_micros(50),
                 most: Duration::from_micros(200 + dice.below(2000)),
             },
-            outside: Weather {
+            outside: NetworkConditions {
                 loss: percent(&mut dice, lossy),
                 duplication: percent(&mut dice, lossy),
                 reordering: percent(&mut dice, lossy),
@@ -178,7 +178,7 @@ impl Setup {
             tight,
             isolation_limit: Duration::from_secs(if tight { 60 } else { ISOLATION_LIMIT_S }),
             crowded,
-            radius: Dice::new(seed, 6).happens(500)
+            radius: SimRng::new(seed, 6).happens(500)
                 || matches!(
                     bug,
                     Some(Bug::AcceptRemembered | Bug::RejectIgnored | Bug::PrefixConflictUnchecked)

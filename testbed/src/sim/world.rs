@@ -22,22 +22,22 @@ use holdfast_cluster::replica::Members;
 use holdfast_cluster::{NodeId, Table};
 use holdfast_config::Config;
 use holdfast_planted_bugs::{Bug, plant};
-use holdfast_runtime::peers::limits::BEAT;
+use holdfast_runtime::peers::limits::KEEPALIVE_INTERVAL;
 use holdfast_telemetry::metrics::Metrics;
 
 use crate::sim::configuration;
-use crate::sim::event_queue::Agenda;
-use crate::sim::facts::{About, Fact};
+use crate::sim::event_queue::EventQueue;
+use crate::sim::facts::{DatagramOrigin, Fact};
 use crate::sim::faults::Fault;
 use crate::sim::lac::Lac;
 use crate::sim::links::{Links, Side};
-use crate::sim::network::{Network, Place};
-use crate::sim::node::{Arrival, Death, Machine, Out, Process, Wire};
-use crate::sim::remote_lns::Far;
-use crate::sim::rng::Dice;
+use crate::sim::network::{Network, NetworkHost};
+use crate::sim::node::{CrashKind, Machine, NodeMessage, Process, ProcessInput, ProcessOutput};
+use crate::sim::remote_lns::RemoteLns;
+use crate::sim::rng::SimRng;
 use crate::sim::setup::Setup;
-pub use operator::{Order, Request};
-pub use slow_nodes::{Cycle, Sickness};
+pub use operator::{MembershipCommand, OperatorCommand};
+pub use slow_nodes::{ThrottleCycle, TimingFault};
 
 const TICK: Duration = Duration::from_millis(10);
 /// How long the router keeps sending to a dead process (BFD).
@@ -45,31 +45,31 @@ const WITHDRAWN_DEAD: Duration = Duration::from_millis(40);
 /// How long the router keeps sending to a paused process, whose parent process must first detect the hang.
 const WITHDRAWN_STOPPED: Duration = Duration::from_millis(350);
 /// Time at which the LACs start dialling. It allows for the cluster's first startup.
-const FIRST_LACS: Duration = Duration::from_secs(3);
+const LAC_START_DELAY: Duration = Duration::from_secs(3);
 
 /// In the simulated network, remote LNSs are LACs with indexes from this value up.
-const FAR: usize = 1_000;
+const REMOTE_LNS_BASE_INDEX: usize = 1_000;
 
 #[derive(Debug)]
-enum Happening {
+enum ScheduledEvent {
     Tick {
         node: u64,
         boot: u64,
     },
     AtNode {
         node: u64,
-        arrival: Arrival,
+        arrival: ProcessInput,
     },
     Departure {
         node: u64,
         boot: u64,
         to: u64,
-        wire: Wire,
+        wire: NodeMessage,
     },
     AtLac {
         lac: usize,
         octets: Vec<u8>,
-        about: About,
+        about: DatagramOrigin,
     },
     LacTimer(usize),
     AtFar {
@@ -96,7 +96,7 @@ enum Happening {
     Sickness(slow_nodes::Step),
     Outage(outages::Step),
     /// An actor panics, or a CoA or Disconnect request arrives.
-    Meddling(Dice),
+    Meddling(SimRng),
 }
 
 /// The complete state of one simulation run.
@@ -107,7 +107,7 @@ pub struct World {
     /// Metrics shared by all nodes.
     pub metrics: Arc<Metrics>,
     now: Duration,
-    agenda: Agenda<Happening>,
+    agenda: EventQueue<ScheduledEvent>,
     machines: BTreeMap<u64, Machine>,
     /// When each dead or paused machine stopped responding to the router.
     gone: BTreeMap<u64, Duration>,
@@ -116,7 +116,7 @@ pub struct World {
     lac_timers: Vec<Option<Duration>>,
     /// The remote LNSs of the site-to-site tunnels, followed by the next LNS. `far_timers` has their earliest
     /// queued timers.
-    far: Vec<Far>,
+    far: Vec<RemoteLns>,
     far_timers: Vec<Option<Duration>>,
     network: Network,
     links: Links,
@@ -126,10 +126,10 @@ pub struct World {
     streams: BTreeMap<(u64, u64, u64), (Duration, Duration)>,
     /// Arrival time of the heartbeat datagram whose stream copy is sent next.
     sooner: Option<Duration>,
-    dice: Dice,
+    dice: SimRng,
     troubled: bool,
     /// Pending membership changes. The first is in progress.
-    orders: VecDeque<Order>,
+    orders: VecDeque<MembershipCommand>,
     orders_done: u64,
     /// Periods affected by faults, sorted and non-overlapping.
     disturbances: Vec<(Duration, Duration)>,
@@ -142,17 +142,20 @@ pub struct World {
 impl World {
     pub fn new(setup: Setup) -> Self {
         let seed = setup.seed;
-        super::panics::watch();
+        super::panics::install_hook();
         plant(
             setup
                 .bug
                 .into_iter()
                 .chain(setup.crowded.then_some(Bug::SliceShared)),
         );
-        let (config, metrics) = (Arc::new(configuration::of(&setup)), Arc::<Metrics>::default());
+        let (config, metrics) = (
+            Arc::new(configuration::for_setup(&setup)),
+            Arc::<Metrics>::default(),
+        );
         let mut world = Self {
             now: Duration::ZERO,
-            agenda: Agenda::default(),
+            agenda: EventQueue::default(),
             machines: (1..=setup.nodes)
                 .map(|id| (id, Machine::new(id, &setup, config.clone(), metrics.clone())))
                 .collect(),
@@ -161,17 +164,17 @@ impl World {
             lac_timers: Vec::new(),
             far: (0..setup.lines + usize::from(setup.onward))
                 .map(|line| {
-                    let dice = Dice::new(seed, 0x3000 + line as u64);
-                    Far::new(line, line == setup.lines, setup.echoes, dice)
+                    let dice = SimRng::new(seed, 0x3000 + line as u64);
+                    RemoteLns::new(line, line == setup.lines, setup.echoes, dice)
                 })
                 .collect(),
             far_timers: vec![None; setup.lines + usize::from(setup.onward)],
-            network: Network::new(setup.inside, setup.outside, Dice::new(seed, 2)),
+            network: Network::new(setup.inside, setup.outside, SimRng::new(seed, 2)),
             links: Links::default(),
             outages: outages::Outages::default(),
             streams: BTreeMap::new(),
             sooner: None,
-            dice: Dice::new(seed, 3),
+            dice: SimRng::new(seed, 3),
             troubled: true,
             orders: VecDeque::new(),
             orders_done: 0,
@@ -185,28 +188,32 @@ impl World {
         };
         for node in 1..=world.setup.nodes {
             let at = world.dice.millis(0, 300);
-            world.agenda.at(at, Happening::Start(node));
+            world.agenda.schedule(at, ScheduledEvent::Start(node));
         }
-        world.agenda.at(FIRST_LACS, Happening::Lacs);
+        world.agenda.schedule(LAC_START_DELAY, ScheduledEvent::Lacs);
         let first = world.dice.between(
             Duration::from_secs(5),
             world.setup.fault_every * 2 + Duration::from_secs(5),
         );
         match world.setup.outages {
-            true => world
-                .agenda
-                .at(first + 5 * FIRST_LACS, Happening::Outage(outages::Step::Draw)),
-            false => world.agenda.at(first, Happening::Trouble),
+            true => world.agenda.schedule(
+                first + 5 * LAC_START_DELAY,
+                ScheduledEvent::Outage(outages::Step::Draw),
+            ),
+            false => world.agenda.schedule(first, ScheduledEvent::Trouble),
         }
         // The injection ends with panics after the fault phase, which a run without faults must not get.
         if world.setup.meddled && !world.setup.troubled.is_zero() {
-            world
-                .agenda
-                .at(2 * FIRST_LACS, Happening::Meddling(Dice::new(seed, 12)));
+            world.agenda.schedule(
+                2 * LAC_START_DELAY,
+                ScheduledEvent::Meddling(SimRng::new(seed, 12)),
+            );
         }
         if world.setup.sick {
-            let draw = slow_nodes::Step::Draw(Dice::new(seed, 10));
-            world.agenda.at(2 * FIRST_LACS, Happening::Sickness(draw));
+            let draw = slow_nodes::Step::Draw(SimRng::new(seed, 10));
+            world
+                .agenda
+                .schedule(2 * LAC_START_DELAY, ScheduledEvent::Sickness(draw));
         }
         world
     }
@@ -220,7 +227,7 @@ impl World {
     }
 
     /// Members that were added or removed.
-    pub fn orders_done(&self) -> u64 {
+    pub fn membership_changes_done(&self) -> u64 {
         self.orders_done
     }
 
@@ -228,7 +235,7 @@ impl World {
         self.network.digest()
     }
 
-    pub fn far(&self) -> &[Far] {
+    pub fn remote_lnss(&self) -> &[RemoteLns] {
         &self.far
     }
 
@@ -292,8 +299,8 @@ impl World {
         longest.max(calm_until.saturating_sub(begin))
     }
 
-    pub fn cables(&self) -> super::node::trunks::Cables {
-        super::node::trunks::Cables::of(&self.setup)
+    pub fn trunk_schedule(&self) -> super::node::trunks::TrunkSchedule {
+        super::node::trunks::TrunkSchedule::of(&self.setup)
     }
 
     /// Returns whether RADIUS authenticates some of the subscribers.
@@ -302,7 +309,7 @@ impl World {
     }
 
     /// Returns the next LNS, if this LAC's sessions are switched.
-    pub fn next_lns(&self, lac: usize) -> Option<&Far> {
+    pub fn next_lns(&self, lac: usize) -> Option<&RemoteLns> {
         self.far.last().filter(|_| self.setup.onward && lac == 0)
     }
 
@@ -314,33 +321,33 @@ impl World {
     /// Adds a LAC whose subscribers start dialling at once. Returns its index.
     pub fn add_lac(&mut self) -> usize {
         let number = self.lacs.len();
-        let dice = Dice::new(self.setup.seed, 0x2000 + number as u64);
+        let dice = SimRng::new(self.setup.seed, 0x2000 + number as u64);
         let mut lac = Lac::new(self.now, number, self.setup.subscribers, dice);
         lac.is_like_xl2tpd = self.setup.outages && number % 2 == 1;
         if !self.troubled {
-            lac.calm_down();
+            lac.stop_random_actions();
         }
         self.lacs.push(lac);
         self.lac_timers.push(None);
-        self.settle_lac(number);
+        self.flush_lac(number);
         number
     }
 
     /// Ends the fault phase: restarts or resumes all nodes, repairs the network, and stops random hang-ups.
-    pub fn calm_down(&mut self) {
+    pub fn end_faults(&mut self) {
         self.troubled = false;
         self.network.heal();
         self.links.heal(self.now);
         let ids: Vec<u64> = self.machines.keys().copied().collect();
         for id in ids {
-            self.agenda.at(self.now, Happening::Resume(id));
-            self.agenda.at(self.now, Happening::Start(id));
-            self.agenda.at(self.now, Happening::DiskRecovers(id));
+            self.agenda.schedule(self.now, ScheduledEvent::Resume(id));
+            self.agenda.schedule(self.now, ScheduledEvent::Start(id));
+            self.agenda.schedule(self.now, ScheduledEvent::DiskRecovers(id));
         }
         for lac in &mut self.lacs {
-            lac.calm_down();
+            lac.stop_random_actions();
         }
-        self.disturb(Duration::ZERO);
+        self.record_disturbance(Duration::ZERO);
         self.note("calm");
     }
 
@@ -348,7 +355,7 @@ impl World {
     pub fn dismiss_lacs(&mut self) {
         for lac in 0..self.lacs.len() {
             self.lacs[lac].leave(self.now);
-            self.settle_lac(lac);
+            self.flush_lac(lac);
         }
         self.note("the LACs leave");
     }
@@ -366,17 +373,18 @@ impl World {
         Some(std::mem::take(&mut self.facts))
     }
 
-    fn handle(&mut self, happening: Happening) {
+    fn handle(&mut self, happening: ScheduledEvent) {
         match happening {
-            Happening::Tick { node, boot } => {
+            ScheduledEvent::Tick { node, boot } => {
                 if self.process(node).is_some_and(|process| process.boot() == boot) {
-                    self.agenda.at(self.now + TICK, Happening::Tick { node, boot });
-                    self.show_routes(node);
-                    self.at_node(node, Arrival::Tick { boot });
+                    self.agenda
+                        .schedule(self.now + TICK, ScheduledEvent::Tick { node, boot });
+                    self.update_routes(node);
+                    self.at_node(node, ProcessInput::Tick { boot });
                 }
             }
-            Happening::AtNode { node, arrival } => self.at_node(node, arrival),
-            Happening::Departure { node, boot, to, wire } => {
+            ScheduledEvent::AtNode { node, arrival } => self.at_node(node, arrival),
+            ScheduledEvent::Departure { node, boot, to, wire } => {
                 let machine = &self.machines[&node];
                 if machine.process().is_some_and(|process| process.boot() == boot) {
                     // Send even if the process has been paused since: it could already have passed the
@@ -384,93 +392,93 @@ impl World {
                     self.send_wire(node, to, wire);
                 }
             }
-            Happening::AtLac { lac, octets, about } => {
+            ScheduledEvent::AtLac { lac, octets, about } => {
                 self.lacs[lac].handle_input(self.now, &octets, about);
-                self.settle_lac(lac);
+                self.flush_lac(lac);
             }
-            Happening::LacTimer(lac) => {
+            ScheduledEvent::LacTimer(lac) => {
                 self.lac_timers[lac] = None;
                 if self.lacs[lac].poll_timeout().is_some_and(|at| at <= self.now) {
                     self.lacs[lac].handle_timeout(self.now);
                 }
-                self.settle_lac(lac);
+                self.flush_lac(lac);
             }
-            Happening::AtFar { line, octets } => {
+            ScheduledEvent::AtFar { line, octets } => {
                 self.far[line].handle_input(self.now, &octets);
-                self.settle_far(line);
+                self.flush_remote_lns(line);
             }
-            Happening::FarTimer(line) => {
+            ScheduledEvent::FarTimer(line) => {
                 self.far_timers[line] = None;
                 if self.far[line].poll_timeout().is_some_and(|at| at <= self.now) {
                     self.far[line].handle_timeout(self.now);
                 }
-                self.settle_far(line);
+                self.flush_remote_lns(line);
             }
-            Happening::Lacs => {
+            ScheduledEvent::Lacs => {
                 for _ in 0..self.setup.lacs {
                     self.add_lac();
                 }
             }
-            Happening::Bustle => {
+            ScheduledEvent::Bustle => {
                 for lac in 0..self.lacs.len() {
-                    self.lacs[lac].bustle(self.now);
-                    self.settle_lac(lac);
+                    self.lacs[lac].send_burst(self.now);
+                    self.flush_lac(lac);
                 }
             }
-            Happening::Operator => self.look_after_orders(),
-            Happening::Links => self.look_at_links(),
-            Happening::Retire(node) => self.retire(node),
-            Happening::Kill(node) => {
+            ScheduledEvent::Operator => self.advance_membership_change(),
+            ScheduledEvent::Links => self.check_links(),
+            ScheduledEvent::Retire(node) => self.retire(node),
+            ScheduledEvent::Kill(node) => {
                 let back = self.dice.millis(20, 200);
-                self.die(node, Death::Killed, back);
+                self.die(node, CrashKind::Killed, back);
             }
-            Happening::Start(node) => self.start(node),
-            Happening::Resume(node) => self.resume(node),
-            Happening::DiskRecovers(node) => {
+            ScheduledEvent::Start(node) => self.start(node),
+            ScheduledEvent::Resume(node) => self.resume(node),
+            ScheduledEvent::DiskRecovers(node) => {
                 let time = self
                     .dice
                     .between(Duration::from_micros(50), Duration::from_micros(1500));
                 self.machines[&node].disk().set_sync_time(time);
             }
-            Happening::Trouble if self.troubled => {
+            ScheduledEvent::Trouble if self.troubled => {
                 let mut dice = self.dice.clone();
                 let fault = Fault::draw(&mut dice, self);
                 self.dice = dice;
-                self.inflict(fault);
+                self.inject_fault(fault);
                 let every = self.setup.fault_every;
                 // Faults often come in quick succession.
                 let next = match self.dice.happens(300) {
                     true => self.now + self.dice.millis(0, 200),
                     false => self.now + self.dice.between(every / 10, every * 2),
                 };
-                self.agenda.at(next, Happening::Trouble);
+                self.agenda.schedule(next, ScheduledEvent::Trouble);
             }
-            Happening::Trouble => {}
-            Happening::Sickness(step) => self.take_step(step),
-            Happening::Outage(step) => self.continue_outage(step),
-            Happening::Meddling(dice) => self.meddle(dice),
+            ScheduledEvent::Trouble => {}
+            ScheduledEvent::Sickness(step) => self.continue_timing_fault(step),
+            ScheduledEvent::Outage(step) => self.continue_outage(step),
+            ScheduledEvent::Meddling(dice) => self.inject_panic_or_coa(dice),
         }
     }
 
-    fn at_node(&mut self, node: u64, arrival: Arrival) {
+    fn at_node(&mut self, node: u64, arrival: ProcessInput) {
         let now = self.now;
         let machine = self.machines.get_mut(&node).expect("a node that there is");
         let out = machine.handle(now, arrival);
         self.send_all(node, out);
     }
 
-    fn send_all(&mut self, node: u64, out: Vec<Out>) {
+    fn send_all(&mut self, node: u64, out: Vec<ProcessOutput>) {
         let Some(boot) = self.process(node).map(Process::boot) else {
             return;
         };
         for out in out {
             match out {
-                Out::Datagram { to, octets, about } => {
-                    if let About::RideThrough(tunnel) = about {
+                ProcessOutput::Datagram { to, octets, about } => {
+                    if let DatagramOrigin::RideThrough(tunnel) = about {
                         self.outages.discarded.insert(tunnel);
                     }
                     if let Some(line) = self.far.iter().position(|far| far.address == to) {
-                        self.send_to_far(node, line, &octets);
+                        self.send_to_remote_lns(node, line, &octets);
                         continue;
                     }
                     let Some(lac) = self.lacs.iter().position(|lac| lac.address == to) else {
@@ -479,49 +487,55 @@ impl World {
                     if !self.links.carries_from_node(self.now, node, Side::Lacs) {
                         continue;
                     }
-                    let copies =
-                        self.network
-                            .send(self.now, Place::Node(node), Place::Lac(lac), &octets, false);
+                    let copies = self.network.send(
+                        self.now,
+                        NetworkHost::Node(node),
+                        NetworkHost::Lac(lac),
+                        &octets,
+                        false,
+                    );
                     // Do not duplicate PPP frames: the client would treat a duplicate request as a
                     // renegotiation by the LNS.
-                    let copies_max = if matches!(about, About::Call(_)) {
+                    let copies_max = if matches!(about, DatagramOrigin::Call(_)) {
                         1
                     } else {
                         copies.len()
                     };
                     for after in copies.into_iter().take(copies_max) {
                         let octets = octets.clone();
-                        let arrival = Happening::AtLac { lac, octets, about };
-                        self.agenda.at(self.now + after, arrival);
+                        let arrival = ScheduledEvent::AtLac { lac, octets, about };
+                        self.agenda.schedule(self.now + after, arrival);
                     }
                 }
-                Out::Wire { to, after, wire } if after == Duration::ZERO => self.send_wire(node, to, wire),
-                Out::Wire { to, after, wire } => {
-                    let departure = Happening::Departure { node, boot, to, wire };
-                    self.agenda.at(self.now + after, departure);
+                ProcessOutput::Wire { to, after, wire } if after == Duration::ZERO => {
+                    self.send_wire(node, to, wire)
                 }
-                Out::Resume { after } => {
-                    let arrival = Arrival::Resume { boot };
+                ProcessOutput::Wire { to, after, wire } => {
+                    let departure = ScheduledEvent::Departure { node, boot, to, wire };
+                    self.agenda.schedule(self.now + after, departure);
+                }
+                ProcessOutput::Resume { after } => {
+                    let arrival = ProcessInput::Resume { boot };
                     self.agenda
-                        .at(self.now + after, Happening::AtNode { node, arrival });
+                        .schedule(self.now + after, ScheduledEvent::AtNode { node, arrival });
                 }
-                Out::GroupsMove => self.disturb(Duration::ZERO),
-                Out::Fact(fact) => self.facts.push(fact),
+                ProcessOutput::GroupsMove => self.record_disturbance(Duration::ZERO),
+                ProcessOutput::Fact(fact) => self.facts.push(fact),
             }
         }
     }
 
-    fn send_wire(&mut self, from: u64, to: u64, wire: Wire) {
+    fn send_wire(&mut self, from: u64, to: u64, wire: NodeMessage) {
         let stream = wire.is_stream();
         let sooner = self
             .sooner
             .take()
-            .filter(|_| matches!(wire, Wire::StreamProbe(_)));
+            .filter(|_| matches!(wire, NodeMessage::StreamProbe(_)));
         let boot = self.process(from).map_or(0, Process::boot);
         let copies = self.network.send(
             self.now,
-            Place::Node(from),
-            Place::Node(to),
+            NetworkHost::Node(from),
+            NetworkHost::Node(to),
             wire.octets(),
             stream,
         );
@@ -535,24 +549,25 @@ impl World {
                 // Skip most stream copies of heartbeats. They only show that the stream is alive, and would
                 // be half of all messages.
                 if sooner.is_some_and(|sooner| sooner <= at) {
-                    if at < *delivered + BEAT {
+                    if at < *delivered + KEEPALIVE_INTERVAL {
                         continue;
                     }
-                    wire = Wire::Beat;
+                    wire = NodeMessage::Beat;
                 }
                 *delivered = at;
             }
-            if matches!(wire, Wire::Probe(_)) {
+            if matches!(wire, NodeMessage::Probe(_)) {
                 self.sooner = Some(self.sooner.map_or(at, |sooner| sooner.min(at)));
             }
-            let arrival = Arrival::Wire { from, wire };
+            let arrival = ProcessInput::Wire { from, wire };
             if self.machines.get(&to).is_some_and(|machine| !machine.is_dead()) {
-                self.agenda.at(at, Happening::AtNode { node: to, arrival });
+                self.agenda
+                    .schedule(at, ScheduledEvent::AtNode { node: to, arrival });
             }
         }
     }
 
-    fn settle_lac(&mut self, lac: usize) {
+    fn flush_lac(&mut self, lac: usize) {
         for octets in self.lacs[lac].take_out() {
             self.send_from_lac(lac, octets);
         }
@@ -562,14 +577,14 @@ impl World {
         if let Some(due) = due.filter(|due| scheduled.is_none_or(|at| *due < at)) {
             let at = due.max(self.now);
             self.lac_timers[lac] = Some(at);
-            self.agenda.at(at, Happening::LacTimer(lac));
+            self.agenda.schedule(at, ScheduledEvent::LacTimer(lac));
         }
     }
 
-    fn settle_far(&mut self, line: usize) {
+    fn flush_remote_lns(&mut self, line: usize) {
         let from = self.far[line].address;
         for octets in self.far[line].take_out() {
-            self.send_to_cluster(FAR + line, from, octets);
+            self.send_to_cluster(REMOTE_LNS_BASE_INDEX + line, from, octets);
         }
         self.facts.extend(self.far[line].take_facts());
         let due = self.far[line].poll_timeout();
@@ -577,22 +592,24 @@ impl World {
         if let Some(due) = due.filter(|due| scheduled.is_none_or(|at| *due < at)) {
             let at = due.max(self.now);
             self.far_timers[line] = Some(at);
-            self.agenda.at(at, Happening::FarTimer(line));
+            self.agenda.schedule(at, ScheduledEvent::FarTimer(line));
         }
     }
 
-    fn send_to_far(&mut self, node: u64, line: usize, octets: &[u8]) {
+    fn send_to_remote_lns(&mut self, node: u64, line: usize, octets: &[u8]) {
         if !self.links.carries_from_node(self.now, node, Side::Lacs) {
             return;
         }
-        let to = Place::Lac(FAR + line);
-        let copies = self.network.send(self.now, Place::Node(node), to, octets, false);
+        let to = NetworkHost::Lac(REMOTE_LNS_BASE_INDEX + line);
+        let copies = self
+            .network
+            .send(self.now, NetworkHost::Node(node), to, octets, false);
         // Do not duplicate PPP frames: a duplicate request would look like a renegotiation.
         let copies_max = if octets[0] & 0x80 != 0 { copies.len() } else { 1 };
         for after in copies.into_iter().take(copies_max) {
             let octets = octets.to_vec();
             self.agenda
-                .at(self.now + after, Happening::AtFar { line, octets });
+                .schedule(self.now + after, ScheduledEvent::AtFar { line, octets });
         }
     }
 
@@ -611,17 +628,21 @@ impl World {
             return;
         }
         let control = octets[0] & 0x80 != 0;
-        let copies = self
-            .network
-            .send(self.now, Place::Lac(lac), Place::Node(node), &octets, false);
+        let copies = self.network.send(
+            self.now,
+            NetworkHost::Lac(lac),
+            NetworkHost::Node(node),
+            &octets,
+            false,
+        );
         // Do not duplicate PPP frames: the LNS would treat a duplicate request on an open link as a
         // renegotiation.
         let copies_max = if control { copies.len() } else { 1 };
         for after in copies.into_iter().take(copies_max) {
             let octets = octets.clone();
-            let arrival = Arrival::Datagram { from, octets };
+            let arrival = ProcessInput::Datagram { from, octets };
             self.agenda
-                .at(self.now + after, Happening::AtNode { node, arrival });
+                .schedule(self.now + after, ScheduledEvent::AtNode { node, arrival });
         }
     }
 
@@ -630,7 +651,7 @@ impl World {
         let is_heard = |id| self.links.has_routes(self.now, id, Side::Lacs);
         let standing = |machine: &Machine| {
             let process = machine.process().filter(|_| is_heard(machine.id()));
-            process.and_then(Process::standing)
+            process.and_then(Process::route_preference)
         };
         // Last-resort routes are used only while no node is ready.
         let best = self.machines.values().filter_map(standing).max();

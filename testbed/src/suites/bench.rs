@@ -6,16 +6,16 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use holdfast_host::toolchain::own_profile;
+use holdfast_host::toolchain::current_profile;
 
-use super::cargo::transcribe;
-use super::commands::against;
+use super::cargo::run_captured;
+use super::commands::testbed_command;
 use super::{Context, Outcome};
 use crate::bench::forwarding::results::{Document, FORMAT};
-use crate::bench::{BY_KERNEL, Kind, quick_cells};
+use crate::bench::{FAST_PATH_SHARE, ServerKind, quick_case_names};
 
 /// Allows for two minutes of measurements on a slow machine.
-const LIMIT: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Number of sessions that reconnect at once.
 const OUTAGE_SESSIONS: &str = "500";
@@ -29,19 +29,19 @@ fn measure(node: &Path) -> Outcome {
         return Outcome::single("bench --quick", Err("no temporary folder".into()));
     };
     let file = folder.path().join("bench.json");
-    let mut command = against(node, &["bench", "--quick"]);
+    let mut command = testbed_command(node, &["bench", "--quick"]);
     command.arg("--json").arg(&file);
-    let (succeeded, transcript) = transcribe(&mut command, LIMIT);
+    let (succeeded, transcript) = run_captured(&mut command, TIMEOUT);
     if !succeeded {
         return Outcome::single("bench --quick", Err(transcript));
     }
-    if own_profile() != "release" {
+    if current_profile() != "release" {
         println!("built for tests; to measure: cargo run --release -p holdfast-testbed -- bench");
     }
     println!("{transcript}");
     let text = fs::read_to_string(&file).unwrap_or_default();
     let mut outcome = Outcome::single("bench --quick", Ok(()));
-    outcome.add("its JSON", judge(&text));
+    outcome.add("its JSON", check_results(&text));
     outcome.add(
         "bench --outage",
         succeeds(node, &["bench", "--outage", OUTAGE_SESSIONS]),
@@ -63,19 +63,19 @@ fn measure(node: &Path) -> Outcome {
 
 /// Runs a benchmark. It exits successfully if its sessions came up, stayed up and forwarded their packets.
 fn succeeds(node: &Path, arguments: &[&str]) -> Result<(), String> {
-    let mut command = against(node, arguments);
-    let (succeeded, transcript) = transcribe(&mut command, LIMIT);
+    let mut command = testbed_command(node, arguments);
+    let (succeeded, transcript) = run_captured(&mut command, TIMEOUT);
     println!("{transcript}");
     if succeeded { Ok(()) } else { Err(transcript) }
 }
 
 /// Minimum percentage of packets on the fast path. The first packets may miss it because their neighbour is
 /// not resolved yet.
-const FAST_LEAST: f64 = 90.0;
+const MIN_FAST_PATH_PERCENT: f64 = 90.0;
 
 /// Checks that the results have the documented format, that each server forwarded packets in every case, and
 /// that the fast path cases used the fast path.
-fn judge(text: &str) -> Result<(), String> {
+fn check_results(text: &str) -> Result<(), String> {
     let document: Document = serde_json::from_str(text).map_err(|error| format!("{error}: {text}"))?;
     if document.format != FORMAT {
         return Err(format!("format {} instead of {FORMAT}", document.format));
@@ -85,17 +85,17 @@ fn judge(text: &str) -> Result<(), String> {
         let row = row.ok_or_else(|| format!("no row {cell}"))?;
         Ok::<_, String>(row.of(server).map_or(0.0, |values| values.range.median))
     };
-    let [both, fast] = quick_cells();
+    let [both, fast] = quick_case_names();
     for cell in both {
-        for server in [Kind::Holdfast, Kind::L2tpns] {
+        for server in [ServerKind::Holdfast, ServerKind::L2tpns] {
             if median(&cell, server)? <= 0.0 {
                 return Err(format!("{server} forwards nothing in {cell}"));
             }
         }
     }
     for cell in fast {
-        let part = median(&format!("{cell} {BY_KERNEL}"), Kind::Fast)?;
-        if part < FAST_LEAST {
+        let part = median(&format!("{cell} {FAST_PATH_SHARE}"), ServerKind::Fast)?;
+        if part < MIN_FAST_PATH_PERCENT {
             return Err(format!("{part:.1} % of the packets of {cell} took the fast path"));
         }
     }
@@ -124,7 +124,7 @@ mod tests {
                 "servers": servers,
             })
         };
-        let [both, in_kernel] = quick_cells();
+        let [both, in_kernel] = quick_case_names();
         let both = both
             .into_iter()
             .map(|cell| row(cell, vec![values("holdfast", ours), values("l2tpns", theirs)]));
@@ -145,22 +145,22 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_server_is_fine_and_a_silent_one_is_not() {
-        assert_eq!(judge(&document(1.0, 1e9, 100.0)), Ok(()));
-        let silent = judge(&document(0.0, 1.0, 100.0)).unwrap_err();
+    fn slow_server_passes_but_zero_throughput_fails() {
+        assert_eq!(check_results(&document(1.0, 1e9, 100.0)), Ok(()));
+        let silent = check_results(&document(0.0, 1.0, 100.0)).unwrap_err();
         assert!(silent.contains("holdfast forwards nothing"), "{silent}");
     }
 
     #[test]
-    fn packets_that_went_the_slow_way_are_noticed() {
-        let slow = judge(&document(1.0, 1.0, 12.0)).unwrap_err();
+    fn low_fast_path_share_fails() {
+        let slow = check_results(&document(1.0, 1.0, 12.0)).unwrap_err();
         assert!(slow.starts_with("12.0 % of the packets of fast/"), "{slow}");
     }
 
     #[test]
-    fn a_file_of_another_shape_is_refused() {
-        assert!(judge("").is_err());
-        assert!(judge(&document(1.0, 1.0, 100.0).replace("tcp-up-f1", "tcp")).is_err());
-        assert!(judge(&document(1.0, 1.0, 100.0).replace("l2tpns", "other")).is_err());
+    fn malformed_results_are_rejected() {
+        assert!(check_results("").is_err());
+        assert!(check_results(&document(1.0, 1.0, 100.0).replace("tcp-up-f1", "tcp")).is_err());
+        assert!(check_results(&document(1.0, 1.0, 100.0).replace("l2tpns", "other")).is_err());
     }
 }

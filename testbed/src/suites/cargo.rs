@@ -7,13 +7,13 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use holdfast_host::command::describe;
-use holdfast_host::toolchain::{self, own_profile};
+use holdfast_host::toolchain::{self, current_profile};
 use holdfast_lab::process::ProcessGroup;
 
 use super::{Context, Outcome};
 
 /// A build that takes longer is assumed to hang.
-pub const LIMIT: Duration = Duration::from_secs(1500);
+pub const CARGO_TIMEOUT: Duration = Duration::from_secs(1500);
 
 pub fn fmt(context: &Context) -> Outcome {
     let check = ["fmt", "--all", "--", "--check", "--color=never"];
@@ -30,7 +30,7 @@ pub fn clippy(context: &Context) -> Outcome {
     let arguments = [
         "clippy",
         "--profile",
-        &own_profile(),
+        &current_profile(),
         "--workspace",
         "--all-targets",
         "--",
@@ -52,11 +52,11 @@ pub fn succeed(workspace: &Path, arguments: &[&str]) -> Result<(), String> {
 pub fn cargo(workspace: &Path, arguments: &[&str]) -> (bool, String) {
     let mut command = toolchain::cargo();
     command.args(arguments).current_dir(workspace);
-    transcribe(&mut command, LIMIT)
+    run_captured(&mut command, CARGO_TIMEOUT)
 }
 
 /// Runs a command in a process group of its own; returns whether it succeeded and both of its outputs as one text.
-pub fn transcribe(command: &mut Command, limit: Duration) -> (bool, String) {
+pub fn run_captured(command: &mut Command, limit: Duration) -> (bool, String) {
     let line = describe(command);
     let redirect = |command: &mut Command| {
         let file = tempfile::NamedTempFile::new()?;

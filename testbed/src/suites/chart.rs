@@ -28,21 +28,27 @@ pub fn run(context: &Context) -> Outcome {
         };
         let tests: [(&str, &dyn Fn() -> Result<()>); 8] = [
             ("lint, by Helm 3 and 4", &|| chart.lint()),
-            ("twice the same, whoever renders", &|| chart.repeats()),
+            ("twice the same, whoever renders", &|| {
+                chart.renders_deterministically()
+            }),
             ("right for Kubernetes", &|| chart.validate()),
-            ("parts fit together", &|| chart.fits()),
+            ("parts fit together", &|| chart.objects_are_consistent()),
             ("the budget protects the quorum", &|| chart.protects_quorum()),
             ("NET_RAW only where it is used", &|| chart.adds_net_raw()),
-            ("mistakes are named", &|| chart.names_mistakes()),
-            ("the manual's values", &|| chart.takes_the_manuals()),
+            ("mistakes are named", &|| chart.reports_invalid_values()),
+            ("the manual's values", &|| chart.renders_manual_example()),
         ];
         let mut outcome = Outcome::default();
         for (name, test) in tests {
             outcome.add(name, test().map_err(|error| error.to_string()));
         }
-        let left = chart.leaves_finalization().map_err(|error| error.to_string());
+        let left = chart
+            .leaves_finalization_to_operator()
+            .map_err(|error| error.to_string());
         outcome.add("the operator decides about finalization", left);
-        let taken = chart.is_taken_by(node).map_err(|error| error.to_string());
+        let taken = chart
+            .config_is_accepted_by(node)
+            .map_err(|error| error.to_string());
         outcome.add("holdfast takes the configuration", taken);
         outcome
     })
@@ -137,7 +143,7 @@ impl Chart {
         Ok(())
     }
 
-    fn leaves_finalization(&self) -> Result<()> {
+    fn leaves_finalization_to_operator(&self) -> Result<()> {
         let mut values = values();
         let mut runs = self.objects(&values)?;
         runs.retain(|object| {
@@ -186,7 +192,7 @@ impl Chart {
 
     /// Checks that rendering is deterministic. Argo CD and Flux render repeatedly, and would deploy any
     /// difference.
-    fn repeats(&self) -> Result<()> {
+    fn renders_deterministically(&self) -> Result<()> {
         let first = self.render("helm", &values(), &[])?;
         expect_that(first == self.render("helm", &values(), &[])?, || {
             "another text each time".into()
@@ -229,7 +235,7 @@ impl Chart {
         Ok(())
     }
 
-    fn fits(&self) -> Result<()> {
+    fn objects_are_consistent(&self) -> Result<()> {
         let objects = self.objects(&values())?;
         let of = |kind: &str| {
             let found = objects
@@ -296,7 +302,7 @@ impl Chart {
     }
 
     /// Runs `holdfast check` on the rendered configuration, with a pod's environment.
-    fn is_taken_by(&self, program: &Path) -> Result<()> {
+    fn config_is_accepted_by(&self, program: &Path) -> Result<()> {
         let objects = self.objects(&values())?;
         let map = objects
             .iter()
@@ -331,7 +337,7 @@ impl Chart {
     }
 
     /// Renders the first example values of `docs/kubernetes.md`.
-    fn takes_the_manuals(&self) -> Result<()> {
+    fn renders_manual_example(&self) -> Result<()> {
         let page = include_str!("../../../docs/kubernetes.md");
         let values = page
             .split("```yaml\n")
@@ -349,7 +355,7 @@ impl Chart {
         expect_that(rendered.contains("secret_file = \"carrier\""), || rendered)
     }
 
-    fn names_mistakes(&self) -> Result<()> {
+    fn reports_invalid_values(&self) -> Result<()> {
         let mistakes: [(&str, &[&str]); 15] = [
             ("replicas=10", &["/replicas", "9"]),
             ("config.ppp.mrru=1500", &["/config/ppp", "mrru"]),

@@ -1,5 +1,5 @@
-//! Compares the section "Code map" of ARCHITECTURE.md with the manifests: each crate has a row, and the row names exactly
-//! the crates of this workspace that the crate depends on. The compiler enforces the manifests.
+//! Compares the section "Code map" of ARCHITECTURE.md with the manifests: each crate has a row, and the row
+//! names exactly the crates of this workspace that the crate depends on. The compiler enforces the manifests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

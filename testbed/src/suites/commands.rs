@@ -4,21 +4,21 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use holdfast_host::command::own_program;
+use holdfast_host::command::current_executable;
 
-use super::cargo::transcribe;
+use super::cargo::run_captured;
 use super::{Context, Outcome};
 
-const DEMO_LIMIT: Duration = Duration::from_secs(120);
+const DEMO_TIMEOUT: Duration = Duration::from_secs(120);
 /// The simulation keeps two cores busy for this long.
 const SIM_SECONDS: &str = "20";
-const SIM_LIMIT: Duration = Duration::from_secs(120);
-const LONG_SIM_LIMIT: Duration = Duration::from_secs(1000);
-const RESTART_LIMIT: Duration = Duration::from_secs(600);
-const CHAOS_LIMIT: Duration = Duration::from_secs(900);
+const SIM_TIMEOUT: Duration = Duration::from_secs(120);
+const LONG_SIM_TIMEOUT: Duration = Duration::from_secs(1000);
+const RESTART_TIMEOUT: Duration = Duration::from_secs(600);
+const CHAOS_TIMEOUT: Duration = Duration::from_secs(900);
 /// One scenario with 1,000 sessions, including the build that `upgrade` needs.
-const LONG_CHAOS_LIMIT: Duration = Duration::from_secs(2400);
-const SOAK_LIMIT: Duration = Duration::from_secs(4500);
+const LONG_CHAOS_TIMEOUT: Duration = Duration::from_secs(2400);
+const SOAK_TIMEOUT: Duration = Duration::from_secs(4500);
 /// One scenario for each lab topology, with FRR as the routers.
 const WITH_FRR: &[&str] = &["chaos", "kill-owner", "core-link", "--routers", "frr"];
 const WITH_L2TPV3: &[&str] = &[
@@ -33,12 +33,12 @@ const WITH_L2TPV3: &[&str] = &[
 /// Ride-through with two survivors of five, and with the digests of L2TPv3.
 const NO_QUORUM_OF_FIVE: &[&str] = &["chaos", "no-quorum-long", "--nodes", "5"];
 const NO_QUORUM_L2TPV3: &[&str] = &["chaos", "no-quorum", "--l2tpv3", "udp"];
-const FAULTS_LIMIT: Duration = Duration::from_secs(400);
+const FAULTS_TIMEOUT: Duration = Duration::from_secs(400);
 
 /// Runs each variant of the demo, whether it needs root or not.
 pub fn demo(context: &Context) -> Outcome {
     context.with_node(|node| {
-        let play = |arguments: &[&str]| succeed(&mut against(node, arguments), DEMO_LIMIT);
+        let play = |arguments: &[&str]| succeed(&mut testbed_command(node, arguments), DEMO_TIMEOUT);
         let mut outcome = Outcome::single("demo --one", play(&["demo", "--one"]));
         outcome.add("demo", play(&["demo", "--outage", "10"]));
         outcome.add(
@@ -53,11 +53,11 @@ pub fn demo(context: &Context) -> Outcome {
 /// failure.
 pub fn sim(context: &Context) -> Outcome {
     let (seeds, seconds, limit) = if context.long {
-        ("10000", "900", LONG_SIM_LIMIT)
+        ("10000", "900", LONG_SIM_TIMEOUT)
     } else {
-        ("300", SIM_SECONDS, SIM_LIMIT)
+        ("300", SIM_SECONDS, SIM_TIMEOUT)
     };
-    let mut command = Command::new(own_program());
+    let mut command = Command::new(current_executable());
     command.args(["sim", "--seeds", seeds, "--threads", "2", "--seconds", seconds]);
     Outcome::single("sim", succeed(&mut command, limit))
 }
@@ -66,7 +66,7 @@ pub fn sim(context: &Context) -> Outcome {
 pub fn restart(context: &Context) -> Outcome {
     let others = ["unacknowledged", "hello", "burst", "held", "opened"];
     context.with_node(|node| {
-        let play = |scenario| scenarios(node, &["restart", "--scenario", scenario], RESTART_LIMIT);
+        let play = |scenario| scenarios(node, &["restart", "--scenario", scenario], RESTART_TIMEOUT);
         std::thread::scope(|scope| {
             let storm = scope.spawn(|| play("storm"));
             let mut outcome = Outcome::default();
@@ -81,19 +81,20 @@ pub fn restart(context: &Context) -> Outcome {
     })
 }
 
-/// By default: kills, a power cut, a partition, a lost link, a lost quorum, and one scenario each for RADIUS, IPsec, MPPE and Ethernet.
+/// By default: kills, a power cut, a partition, a lost link, a lost quorum, and one scenario each for RADIUS,
+/// IPsec, MPPE and Ethernet.
 pub fn chaos(context: &Context) -> Outcome {
     if context.long {
         return context.with_node(|node| {
             let play = |arguments: &[&str]| {
                 context.progress.step(&arguments.join(" "), || {
-                    scenarios(node, arguments, LONG_CHAOS_LIMIT)
+                    scenarios(node, arguments, LONG_CHAOS_TIMEOUT)
                 })
             };
             let soak = || {
                 context
                     .progress
-                    .step("chaos soak", || scenarios(node, &["chaos", "soak"], SOAK_LIMIT))
+                    .step("chaos soak", || scenarios(node, &["chaos", "soak"], SOAK_TIMEOUT))
             };
             let each = crate::chaos::scenario_names().map(|name| play(&["chaos", name]));
             each.chain(
@@ -120,23 +121,23 @@ pub fn chaos(context: &Context) -> Outcome {
         "--sessions",
         "200",
     ];
-    context.with_node(|node| scenarios(node, &arguments, CHAOS_LIMIT))
+    context.with_node(|node| scenarios(node, &arguments, CHAOS_TIMEOUT))
 }
 
 pub fn faults(context: &Context) -> Outcome {
-    context.with_node(|node| scenarios(node, &["faults"], FAULTS_LIMIT))
+    context.with_node(|node| scenarios(node, &["faults"], FAULTS_TIMEOUT))
 }
 
 /// Returns a testbed command with `arguments` that tests the `holdfast` binary `node`.
-pub fn against(node: &Path, arguments: &[&str]) -> Command {
-    let mut command = Command::new(own_program());
+pub fn testbed_command(node: &Path, arguments: &[&str]) -> Command {
+    let mut command = Command::new(current_executable());
     command.args(arguments).arg("--program").arg(node);
     command
 }
 
 /// Runs a testbed command, and collects the `ok NAME: ...` or `FAIL NAME: ...` line of each scenario.
 fn scenarios(node: &Path, arguments: &[&str], limit: Duration) -> Outcome {
-    let (succeeded, transcript) = transcribe(&mut against(node, arguments), limit);
+    let (succeeded, transcript) = run_captured(&mut testbed_command(node, arguments), limit);
     let mut outcome = Outcome::default();
     for (at, line) in transcript.lines().enumerate() {
         if line.starts_with("ok  ") {
@@ -162,7 +163,7 @@ fn scenarios(node: &Path, arguments: &[&str], limit: Duration) -> Outcome {
 
 /// Runs a command, and fails with its output if the exit code is not 0.
 pub fn succeed(command: &mut Command, limit: Duration) -> Result<(), String> {
-    match transcribe(command, limit) {
+    match run_captured(command, limit) {
         (true, transcript) => {
             // The last lines are the command's own summary.
             let lines: Vec<_> = transcript.lines().collect();

@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Outcome;
-use crate::kubernetes::Place;
+use crate::kubernetes::ClusterAccess;
 use crate::test_command::Progress;
 
 /// Options of the current test run.
@@ -20,7 +20,7 @@ pub struct Context {
     /// All scenarios and more seeds, instead of one scenario of each kind.
     pub long: bool,
     /// The Kubernetes cluster on which the chart may be installed.
-    pub kubernetes: Place,
+    pub kubernetes: ClusterAccess,
     /// The steps that an earlier run with `--long` has passed.
     pub progress: Progress,
     /// A directory that all suites of this run share. Each suite is a process of its own.

@@ -23,7 +23,7 @@ const LICENCES: &[&str] = &[
 
 /// Allowed older versions, as (crate, version prefix, what requires it). Any other duplicate would add build
 /// time and code to trust.
-const EARLIER: &[(&str, &str, &str)] = &[
+const ALLOWED_DUPLICATES: &[(&str, &str, &str)] = &[
     ("bit-vec", "0.9", "nothing that is built"),
     ("foldhash", "0.1", "prost-build"),
     ("getrandom", "0.2", "ring"),
@@ -82,7 +82,7 @@ fn licences(packages: &[Package]) -> Result<(), String> {
         Expression::parse_mode(text, ParseMode::LAX).is_ok_and(|licence| licence.evaluate(is_allowed))
     };
     let wrong = packages.iter().filter(|package| !is_fine(package));
-    none(wrong.map(|package| {
+    fail_if_any(wrong.map(|package| {
         let licence = package.license.as_deref().unwrap_or("none that is named");
         format!("{} {}: {licence}", package.name, package.version)
     }))
@@ -94,7 +94,7 @@ fn versions(packages: &[Package]) -> Result<(), String> {
         all.entry(&package.name).or_default().insert(&package.version);
     }
     let is_known = |name: &str, version: &str| {
-        let mut known = EARLIER.iter();
+        let mut known = ALLOWED_DUPLICATES.iter();
         known.any(|(earlier, begins, _)| *earlier == name && version.starts_with(begins))
     };
     let twice = all.iter().filter_map(|(name, versions)| {
@@ -109,13 +109,15 @@ fn versions(packages: &[Package]) -> Result<(), String> {
         let versions = all.get(name).into_iter().flatten();
         versions.clone().count() > 1 && versions.into_iter().any(|version| version.starts_with(begins))
     };
-    let gone = EARLIER.iter().filter(|(name, begins, _)| !has(name, begins));
+    let gone = ALLOWED_DUPLICATES
+        .iter()
+        .filter(|(name, begins, _)| !has(name, begins));
     let gone = gone
         .map(|(name, begins, who)| format!("{name} {begins} is no longer wanted by {who}: strike it here"));
-    none(twice.chain(gone))
+    fail_if_any(twice.chain(gone))
 }
 
-fn none(wrong: impl Iterator<Item = String>) -> Result<(), String> {
+fn fail_if_any(wrong: impl Iterator<Item = String>) -> Result<(), String> {
     let wrong: Vec<String> = wrong.collect();
     match wrong.is_empty() {
         true => Ok(()),
@@ -137,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn one_licence_that_allows_it_is_enough_unless_all_hold() {
+    fn licence_expressions_respect_and_and_or() {
         for (licence, is_fine) in [
             (Some("MIT/Apache-2.0"), true),
             (Some("GPL-3.0-only OR MIT"), true),
@@ -152,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_there_twice_is_named() {
+    fn duplicate_crates_and_stale_exceptions_are_reported() {
         let twice = [package("new", "1.0.0", None), package("new", "2.0.0", None)];
         let error = versions(&twice).expect_err("twice");
         assert!(error.contains("new: 1.0.0, 2.0.0"), "{error}");

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 
 use super::{Context, Outcome};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The fast path status while the kernel is still verifying the XDP program.
 const NOT_LOADED: &str = "off: no interface has been tested yet";
@@ -30,13 +30,14 @@ struct Case {
     fast_path: &'static [&'static str],
 }
 
-const LEAST: Case = Case {
+const MINIMAL_CAPABILITIES: Case = Case {
     capabilities: &["CAP_NET_ADMIN"],
     fast_path: &["CAP_BPF and CAP_PERFMON are missing"],
 };
-const CHARTS: Case = Case {
+const CHART_CAPABILITIES: Case = Case {
     capabilities: &["CAP_NET_ADMIN", "CAP_BPF", "CAP_PERFMON"],
-    // The second applies if the host has loaded the iptables module. Both show that the kernel has accepted the program.
+    // The second applies if the host has loaded the iptables module. Both show that the kernel has accepted
+    // the program.
     fast_path: &[
         "no subscriber is online",
         "iptables-legacy rules are assumed to exist",
@@ -46,15 +47,15 @@ const CHARTS: Case = Case {
 pub fn run(context: &Context) -> Outcome {
     context.with_node(|node| {
         let serves = |case| serves(node, case).map_err(|error| error.to_string());
-        let mut outcome = Outcome::single("serves without root", serves(&LEAST));
-        outcome.add("has its fast path without root", serves(&CHARTS));
+        let mut outcome = Outcome::single("serves without root", serves(&MINIMAL_CAPABILITIES));
+        outcome.add("has its fast path without root", serves(&CHART_CAPABILITIES));
         outcome
     })
 }
 
 fn serves(program: &Path, case: &Case) -> Result<()> {
     install_missing(&[("runc", "runc"), ("umoci", "umoci")])?;
-    let folder = holdfast_lab::cleanup::temporary_folder("holdfast-image-")
+    let folder = holdfast_lab::cleanup::temporary_dir("holdfast-image-")
         .map_err(|source| Error::io("temporary folder", source))?;
     let (folder, image) = (folder.path(), folder.path().join("holdfast.tar"));
     image::build(program, "holdfast:test", &image)?;
@@ -78,9 +79,9 @@ fn serves(program: &Path, case: &Case) -> Result<()> {
     runc.stdout(log.try_clone().map_err(|source| Error::io("log", source))?)
         .stderr(log);
     let mut container = ProcessGroup::spawn(&mut runc)?;
-    let judged = judge(&name, case);
+    let judged = check_container(&name, case);
     let _ = finish(Command::new("runc").args(["kill", &name, "TERM"]));
-    let ended = container.wait(PATIENCE);
+    let ended = container.wait(TIMEOUT);
     let _ = finish(Command::new("runc").args(["delete", "--force", &name]));
     let log = fs::read_to_string(folder.join("log")).unwrap_or_default();
     let ended = judged
@@ -128,9 +129,9 @@ fn prepare(folder: &Path, config: &Path, case: &Case) -> Result<()> {
 }
 
 /// Checks the TUN interface and the fast path status, and that BIRD finds its libraries.
-fn judge(name: &str, case: &Case) -> Result<()> {
+fn check_container(name: &str, case: &Case) -> Result<()> {
     let inside = |program: &[&str]| finish(Command::new("runc").args(["exec", name]).args(program));
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     let ask = || {
         let status = inside(&["/usr/bin/holdfast", "status", "--json"])?;
         serde_json::from_str::<Value>(&status).map_err(Error::unmet)

@@ -6,19 +6,19 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use holdfast_host::command::{own_program, run};
-use holdfast_host::toolchain::{cargo, own_profile, target_folder};
+use holdfast_host::command::{current_executable, run};
+use holdfast_host::toolchain::{cargo, current_profile, target_dir};
 use holdfast_lab::node_program;
 
 use super::commands::succeed;
 use super::{Context, Outcome};
 
-const BUILD_LIMIT: Duration = Duration::from_secs(900);
-const DEMO_LIMIT: Duration = Duration::from_secs(120);
+const BUILD_TIMEOUT: Duration = Duration::from_secs(900);
+const DEMO_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub fn run_all(context: &Context) -> Outcome {
-    let folder = target_folder().join("install");
-    let repository = match published(&context.workspace, &folder.join("repository")) {
+    let folder = target_dir().join("install");
+    let repository = match snapshot_repository(&context.workspace, &folder.join("repository")) {
         Ok(repository) => repository,
         Err(error) => return Outcome::single("a repository of the sources", Err(error)),
     };
@@ -31,7 +31,7 @@ pub fn run_all(context: &Context) -> Outcome {
     if !context.long {
         return outcome;
     }
-    let installed = install(&context.workspace, &repository, &folder).and_then(|program| serve(&program));
+    let installed = install(&context.workspace, &repository, &folder).and_then(|program| run_demo(&program));
     // `cargo install` moves the binary out of the target directory, where other suites expect it.
     let restored = node_program::find_or_build(None).map_err(|error| error.to_string());
     outcome.add("cargo install --git", installed.and(restored.map(drop)));
@@ -57,7 +57,7 @@ fn is_complete(sources: &Path, repository: &Path, node: &Path) -> Result<(), Str
         .skip(1)
         .map(|path| PathBuf::from(path.replace('\0', " ")));
     let own: Vec<_> = inputs
-        .filter(|path| path.is_file() && !path.starts_with(target_folder()))
+        .filter(|path| path.is_file() && !path.starts_with(target_dir()))
         .filter_map(|path| {
             Some(
                 path.canonicalize()
@@ -80,7 +80,7 @@ fn is_complete(sources: &Path, repository: &Path, node: &Path) -> Result<(), Str
 }
 
 /// Commits the current sources to a separate Git repository. The sources need not be a Git checkout.
-fn published(sources: &Path, repository: &Path) -> Result<PathBuf, String> {
+fn snapshot_repository(sources: &Path, repository: &Path) -> Result<PathBuf, String> {
     fs::create_dir_all(repository).map_err(|error| format!("{}: {error}", repository.display()))?;
     let git = |arguments: &[&str]| {
         let mut command = Command::new("git");
@@ -110,22 +110,22 @@ fn published(sources: &Path, repository: &Path) -> Result<PathBuf, String> {
 fn install(sources: &Path, repository: &Path, to: &Path) -> Result<PathBuf, String> {
     let mut build = cargo();
     build
-        .args(["build", "--package", "holdfast", "--profile", &own_profile()])
+        .args(["build", "--package", "holdfast", "--profile", &current_profile()])
         .current_dir(sources);
-    succeed(&mut build, BUILD_LIMIT)?;
+    succeed(&mut build, BUILD_TIMEOUT)?;
     let mut command = cargo();
     command
         .args(["install", "--locked", "holdfast", "--force", "--git"])
         .arg(format!("file://{}", repository.display()))
-        .args(["--profile", &own_profile(), "--root"])
+        .args(["--profile", &current_profile(), "--root"])
         .arg(to)
         .arg("--target-dir")
-        .arg(target_folder());
-    succeed(&mut command, BUILD_LIMIT).map(|()| to.join("bin/holdfast"))
+        .arg(target_dir());
+    succeed(&mut command, BUILD_TIMEOUT).map(|()| to.join("bin/holdfast"))
 }
 
-fn serve(program: &Path) -> Result<(), String> {
-    let mut command = Command::new(own_program());
+fn run_demo(program: &Path) -> Result<(), String> {
+    let mut command = Command::new(current_executable());
     command.args(["demo", "--one", "--program"]).arg(program);
-    succeed(&mut command, DEMO_LIMIT)
+    succeed(&mut command, DEMO_TIMEOUT)
 }

@@ -33,7 +33,7 @@ const LONG_TESTS: &[LabTest] = &[
     LabTest {
         name: "transport mode in a cluster: one node holds the address, and another takes it over",
         guests: 4,
-        run: cluster::holder_dies,
+        run: cluster::ipsec_address_fails_over,
     },
     LabTest {
         name: "rekeys: strongSwan with the proposals of Windows and macOS, and an SA that expires",

@@ -16,7 +16,7 @@ use holdfast_lab::node_program;
 use super::{Context, Outcome};
 
 /// Number of sessions in tests where scale does not matter.
-const FEW: u32 = 100;
+const FEW_SESSIONS: u32 = 100;
 
 pub fn run(context: &Context) -> Outcome {
     context.with_node(|node| {
@@ -26,17 +26,21 @@ pub fn run(context: &Context) -> Outcome {
         };
         let all: [(&str, &dyn Fn() -> Result<()>); 9] = [
             ("killed and upgraded under load", &restarts),
-            ("the bills are right", &|| billing::exact(node)),
+            ("the bills are right", &|| billing::stops_match_traffic(node)),
             ("sessions change under load", &|| {
                 session_changes::under_load(node)
             }),
-            ("what is protected stays so", &|| standalone::protected(node)),
-            ("the routers hear nothing of a restart", &|| {
-                standalone::announced(node)
+            ("what is protected stays so", &|| {
+                standalone::protection_survives_restart(node)
             }),
-            ("a node that does not come back", &|| standalone::runs_out(node)),
-            ("orders to end", &|| standalone::ended(node)),
-            ("a member of a cluster", &|| member::stragglers(node)),
+            ("the routers hear nothing of a restart", &|| {
+                standalone::routes_stay_announced(node)
+            }),
+            ("a node that does not come back", &|| {
+                standalone::linger_expires(node)
+            }),
+            ("orders to end", &|| standalone::resources_are_released(node)),
+            ("a member of a cluster", &|| member::forwards_after_kill(node)),
             ("a member that is removed", &|| member::removed(node)),
         ];
         let mut outcome = Outcome::default();

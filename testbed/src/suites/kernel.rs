@@ -10,7 +10,7 @@ use std::time::Duration;
 use holdfast_host::apt::install_missing;
 use holdfast_lab::qemu_machine::Machine;
 
-use super::cargo::transcribe;
+use super::cargo::run_captured;
 use super::unit::{self, TestRun};
 use super::{Context, Outcome};
 
@@ -23,15 +23,16 @@ const COMPILER: &[(&str, &str)] = &[
 
 /// The crate whose unit tests run here.
 const CRATE: &str = "node/io";
-const ALL_TESTS: &[&str] = &["io::fast"];
-/// Without `--long`: the verifier accepts the program, it forwards correctly, and the tests pass that the host's kernel may be unable to run.
+const ALL_TESTS: &[&str] = &["xdp::"];
+/// Without `--long`: the verifier accepts the program, it forwards correctly, and the tests pass that the
+/// host's kernel may be unable to run.
 const QUICK_TESTS: &[&str] = &[
-    "both_paths_write_the_same_octets",
+    "both_paths_produce_the_same_bytes",
     "reaches_the_ring",
     "::debian_kernel::",
 ];
 /// The tests take a few minutes, and several times as long on a busy host.
-const LIMIT: Duration = Duration::from_secs(900);
+const TIMEOUT: Duration = Duration::from_secs(900);
 
 pub fn run(context: &Context) -> Outcome {
     let run = run_tests(context);
@@ -39,7 +40,7 @@ pub fn run(context: &Context) -> Outcome {
         |error| Outcome::single("an emulated machine", Err(error)),
         |run| run.outcome(),
     );
-    let compared = compile_anew(&context.workspace.join("node/bpf"));
+    let compared = check_committed_object(&context.workspace.join("node/bpf"));
     outcome.add(
         "the committed object",
         compared.map_err(|error| error.to_string()),
@@ -48,7 +49,7 @@ pub fn run(context: &Context) -> Outcome {
 }
 
 /// Checks that Debian 12's compiler reproduces the committed BPF object byte for byte.
-fn compile_anew(folder: &Path) -> Result<(), Box<dyn Error>> {
+fn check_committed_object(folder: &Path) -> Result<(), Box<dyn Error>> {
     install_missing(COMPILER)?;
     let scratch = tempfile::tempdir()?;
     let object = scratch.path().join(OBJECT);
@@ -75,12 +76,12 @@ fn run_tests(context: &Context) -> Result<TestRun, String> {
     let names = if context.long { ALL_TESTS } else { QUICK_TESTS };
     let command = machine.command(tests, &[names, &["--include-ignored"]].concat(), folder.path());
     let mut command = command.map_err(|error| error.to_string())?;
-    Ok(judge(transcribe(&mut command, LIMIT), names))
+    Ok(parse_test_output(run_captured(&mut command, TIMEOUT), names))
 }
 
 /// The machine's exit status does not depend on the tests, so their output decides. Each of the name filters must have
 /// selected a test: otherwise a renamed test would stop running unnoticed.
-fn judge((ended, transcript): (bool, String), filters: &[&str]) -> TestRun {
+fn parse_test_output((ended, transcript): (bool, String), filters: &[&str]) -> TestRun {
     let has_passed = transcript
         .lines()
         .any(|line| line.starts_with("test result: ok."));
@@ -88,11 +89,11 @@ fn judge((ended, transcript): (bool, String), filters: &[&str]) -> TestRun {
         success: true,
         ..TestRun::default()
     };
-    run.take((ended && has_passed, transcript));
+    run.add_output((ended && has_passed, transcript));
     for filter in filters {
         let mut passed = run.verdicts.iter().filter(|(_, verdict)| *verdict == "ok");
         if !passed.any(|(name, _)| name.contains(filter)) {
-            run.take((false, format!("no test that matches \"{filter}\" has passed")));
+            run.add_output((false, format!("no test that matches \"{filter}\" has passed")));
         }
     }
     run
@@ -100,16 +101,16 @@ fn judge((ended, transcript): (bool, String), filters: &[&str]) -> TestRun {
 
 #[cfg(test)]
 mod tests {
-    use super::judge;
+    use super::parse_test_output;
 
     #[test]
-    fn only_tests_that_ran_and_passed_are_good() {
-        let good = "test io::fast::tests::a ... ok\r\n\r\ntest result: ok. 1 passed; 0 failed\r\n";
-        let bad = "test io::fast::tests::a ... FAILED\r\ntest result: FAILED. 0 passed; 1 failed\r\n";
+    fn success_requires_that_tests_ran_and_passed() {
+        let good = "test xdp::tests::a ... ok\r\n\r\ntest result: ok. 1 passed; 0 failed\r\n";
+        let bad = "test xdp::tests::a ... FAILED\r\ntest result: FAILED. 0 passed; 1 failed\r\n";
         let none = "running 0 tests\r\n\r\ntest result: ok. 0 passed; 0 failed\r\n";
-        let panicked = "test io::fast::tests::a ... ok\r\nKernel panic - not syncing\r\n";
-        let is_good = |ended, text: &str| judge((ended, text.to_owned()), &["io::fast"]).success;
-        assert!(!judge((true, good.to_owned()), &["io::fast", "renamed"]).success);
+        let panicked = "test xdp::tests::a ... ok\r\nKernel panic - not syncing\r\n";
+        let is_good = |ended, text: &str| parse_test_output((ended, text.to_owned()), &["xdp"]).success;
+        assert!(!parse_test_output((true, good.to_owned()), &["xdp", "renamed"]).success);
         assert!(is_good(true, good));
         assert!(!is_good(false, good));
         assert!(!is_good(true, bad) && !is_good(true, none) && !is_good(true, panicked));

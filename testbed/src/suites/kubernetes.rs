@@ -18,7 +18,7 @@ pub fn run(context: &Context) -> Outcome {
         };
         let previous = context.long.then(|| build_release(PREVIOUS_RELEASE)).transpose();
         let played = previous.map_err(Error::unmet).and_then(|previous| {
-            kubernetes::play(&context.kubernetes, node, previous.as_deref(), SESSIONS, &names)
+            kubernetes::run_scenarios(&context.kubernetes, node, previous.as_deref(), SESSIONS, &names)
         });
         let seen = match played {
             Ok(seen) => seen,
@@ -27,7 +27,7 @@ pub fn run(context: &Context) -> Outcome {
         print!("{}", kubernetes::table(&seen));
         let mut outcome = Outcome::default();
         for one in &seen {
-            let result = match one.is_nothing() {
+            let result = match one.is_undisturbed() {
                 true => Ok(()),
                 false => Err(format!("{one:?}")),
             };

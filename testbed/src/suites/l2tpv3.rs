@@ -14,7 +14,7 @@ use std::path::Path;
 use holdfast_host::Result;
 use holdfast_host::apt::install_missing;
 
-use super::parallel::side_by_side;
+use super::parallel::parallel_map;
 use super::{Context, Outcome};
 
 type Test = (&'static str, fn(&Path) -> Result<()>);
@@ -78,6 +78,6 @@ pub fn run(context: &Context) -> Outcome {
     context.with_node(|program| {
         let run =
             |(name, test): &&Test| Outcome::single(name, test(program).map_err(|error| error.to_string()));
-        side_by_side(&tests, 3, run).into_iter().collect()
+        parallel_map(&tests, 3, run).into_iter().collect()
     })
 }

@@ -9,7 +9,7 @@ use holdfast_lab::error::expect_that;
 use holdfast_lab::guest::Guest;
 use holdfast_lab::image::Image;
 use holdfast_lab::tcp_transfer::Transfer;
-use holdfast_lab::{BEHIND_ADDRESS, LNS_ADDRESS, Lab};
+use holdfast_lab::{CORE_HOST_ADDRESS, LNS_ADDRESS, Lab};
 
 use super::parallel::{LabTest, run_all};
 use super::{Context, Outcome};
@@ -75,7 +75,7 @@ fn transfers(image: &Image) -> Result<()> {
     let length = 5_000_000;
     let source = Transfer::source(&lab, length)?;
     let seen = guest.check(&format!(
-        "nc {BEHIND_ADDRESS} {} </dev/null | md5sum",
+        "nc {CORE_HOST_ADDRESS} {} </dev/null | md5sum",
         source.port
     ))?;
     let sent = source.checksum()?;
@@ -84,7 +84,7 @@ fn transfers(image: &Image) -> Result<()> {
     })?;
     let sink = Transfer::sink(&lab)?;
     let script = format!(
-        "head -c {length} /dev/urandom >/tmp/up; md5sum </tmp/up; nc {BEHIND_ADDRESS} {} </tmp/up",
+        "head -c {length} /dev/urandom >/tmp/up; md5sum </tmp/up; nc {CORE_HOST_ADDRESS} {} </tmp/up",
         sink.port
     );
     let sent = guest.check(&script)?;

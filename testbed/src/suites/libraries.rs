@@ -1,8 +1,8 @@
 //! Checks that programs written against earlier releases of `protocol`, `ppp` and `cluster` still compile.
 //!
-//! Each release in [`RELEASES`] is taken from the Git history and checked in two ways. Its integration tests, benchmarks
-//! and examples must compile against the working tree's libraries. Because those programs use only a part of the API,
-//! the whole public API is also compared ([`api`]). Behaviour is not checked.
+//! Each release in [`RELEASES`] is taken from the Git history and checked in two ways. Its integration tests,
+//! benchmarks and examples must compile against the working tree's libraries. Because those programs use only
+//! a part of the API, the whole public API is also compared ([`api`]). Behaviour is not checked.
 
 mod api;
 
@@ -11,9 +11,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use holdfast_host::toolchain::{cargo, target_folder};
+use holdfast_host::toolchain::{cargo, target_dir};
 
-use super::cargo::{LIMIT, transcribe};
+use super::cargo::{CARGO_TIMEOUT, run_captured};
 use super::{Context, Outcome};
 
 /// The suite's name. It runs only with `--long` or `--only`.
@@ -29,7 +29,7 @@ const PROGRAMS: [&str; 3] = ["tests", "benches", "examples"];
 pub fn run(context: &Context) -> Outcome {
     let scratch = Scratch {
         workspace: &context.workspace,
-        directory: target_folder().join("libraries"),
+        directory: target_dir().join("libraries"),
     };
     let mut outcome = Outcome::default();
     let current = scratch.copy_working_tree().and_then(|()| scratch.api());
@@ -69,8 +69,9 @@ fn compare(released: &BTreeSet<api::Fact>, current: &BTreeSet<api::Fact>) -> Res
 
 /// A source tree and a target directory of this suite's own.
 ///
-/// Cargo recognizes a workspace member by its relative path and rebuilds it only if a file is newer than the last build.
-/// Every source file therefore gets the current time, and the workspace's target directory is not shared.
+/// Cargo recognizes a workspace member by its relative path and rebuilds it only if a file is newer than the
+/// last build. Every source file therefore gets the current time, and the workspace's target directory is not
+/// shared.
 struct Scratch<'a> {
     workspace: &'a Path,
     directory: PathBuf,
@@ -199,7 +200,7 @@ impl Scratch<'_> {
 }
 
 fn succeed(command: &mut Command) -> Result<(), String> {
-    let (success, transcript) = transcribe(command, LIMIT);
+    let (success, transcript) = run_captured(command, CARGO_TIMEOUT);
     if success { Ok(()) } else { Err(transcript) }
 }
 

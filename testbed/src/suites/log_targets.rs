@@ -1,7 +1,7 @@
 //! Checks that the log targets are exactly those in `testbed/log-targets.txt`.
 //!
-//! Operators name targets in `[log] level` and in their log filters. A statement without an explicit target would use its
-//! module path, and would change its target silently when the file is renamed.
+//! Operators name targets in `[log] level` and in their log filters. A statement without an explicit target
+//! would use its module path, and would change its target silently when the file is renamed.
 
 use std::collections::BTreeSet;
 use std::fs;

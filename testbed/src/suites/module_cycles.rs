@@ -8,7 +8,7 @@ use super::purity::{code_of, relative, sources, without_tests};
 /// The crates that consist of several separate parts.
 const CRATES: [&str; 5] = [
     "node/management/src",
-    "node/io/src",
+    "node/monitoring/src",
     "node/runtime/src",
     "node/control/src",
     "node/src",
@@ -58,7 +58,7 @@ fn cycles(mut graph: Graph) -> Graph {
 
 /// The names that the code of a file reaches through `crate::`, or through enough `super::` to get to the root.
 fn used_names(code: &str, file: &str) -> BTreeSet<String> {
-    let depth = file.matches('/').count() + usize::from(!file.ends_with("/mod.rs"));
+    let depth = file.matches('/').count() + 1;
     let roots = ["crate::".to_owned(), "super::".repeat(depth)];
     let paths = roots.iter().flat_map(|root| code.split(root.as_str()).skip(1));
     paths.flat_map(first_names).map(str::to_owned).collect()
@@ -95,7 +95,7 @@ mod tests {
             Vec::from_iter(used_names(code, "io/tun.rs")),
             ["a", "b", "c", "d"]
         );
-        assert!(used_names(code, "io/mod.rs").contains("e"));
+        assert!(used_names(code, "io.rs").contains("e"));
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use holdfast_host::command::{own_program, run};
+use holdfast_host::command::{current_executable, run};
 use holdfast_host::port::unused_port;
 use holdfast_lab::apt;
 use holdfast_lab::http::get;
@@ -19,10 +19,10 @@ use holdfast_lab::node_config::{NodeUnderTest, Settings, USER};
 use super::{Context, Outcome};
 
 const SESSIONS: u32 = 20;
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Metrics that the alerts and the dashboard may use, but that a standalone node does not export.
-const OF_CLUSTERS: &[&str] = &[
+const CLUSTER_ONLY_METRICS: &[&str] = &[
     "holdfast_promotion_needed",
     "holdfast_ride_through_remaining_seconds",
     "holdfast_member_up",
@@ -32,7 +32,7 @@ const OF_CLUSTERS: &[&str] = &[
     "holdfast_certificate_ends_soon",
 ];
 /// Metrics that only a node with RADIUS servers exports.
-const OF_RADIUS: &[&str] = &["holdfast_radius_up", "holdfast_radius_response_seconds"];
+const RADIUS_ONLY_METRICS: &[&str] = &["holdfast_radius_up", "holdfast_radius_response_seconds"];
 
 pub fn run_all(context: &Context) -> Outcome {
     let folder = context.workspace.join("helm/monitoring");
@@ -53,15 +53,21 @@ pub fn run_all(context: &Context) -> Outcome {
         outcome.add(name, done.map(drop).map_err(|error| error.to_string()));
     }
     let page = context.workspace.join("docs/monitoring.md");
-    outcome.add("the manual's scrape configuration", manual(&promtool, &page));
+    outcome.add(
+        "the manual's scrape configuration",
+        check_scrape_config(&promtool, &page),
+    );
     outcome.merge(context.with_node(|node| {
-        Outcome::single("a node exports what they name", exports(node, &promtool, &folder))
+        Outcome::single(
+            "a node exports what they name",
+            check_exported_metrics(node, &promtool, &folder),
+        )
     }));
     outcome
 }
 
 /// Checks the syntax of the Prometheus configuration in the manual page.
-fn manual(promtool: &Path, page: &Path) -> Result<(), String> {
+fn check_scrape_config(promtool: &Path, page: &Path) -> Result<(), String> {
     let text = fs::read_to_string(page).map_err(|error| error.to_string())?;
     let fragment = text
         .split("```yaml\n")
@@ -78,7 +84,7 @@ fn manual(promtool: &Path, page: &Path) -> Result<(), String> {
 
 /// Checks that a node with subscribers is ready, that its metrics are well-formed, and that the alerts and
 /// the dashboard use only existing metrics.
-fn exports(program: &Path, promtool: &Path, folder: &Path) -> Result<(), String> {
+fn check_exported_metrics(program: &Path, promtool: &Path, folder: &Path) -> Result<(), String> {
     let text = |error: &dyn std::fmt::Display| error.to_string();
     let port = unused_port().map_err(|error| text(&error))?;
     let settings = Settings {
@@ -96,9 +102,9 @@ fn exports(program: &Path, promtool: &Path, folder: &Path) -> Result<(), String>
         password: USER.into(),
         ..Plan::default()
     };
-    let mut lac = Simulator::spawn(&own_program(), &plan).map_err(|error| text(&error))?;
+    let mut lac = Simulator::spawn(&current_executable(), &plan).map_err(|error| text(&error))?;
     lac.dial(SESSIONS, None).map_err(|error| text(&error))?;
-    lac.wait_until("all are online", PATIENCE, |report| {
+    lac.wait_until("all are online", TIMEOUT, |report| {
         report.sessions_open == u64::from(SESSIONS)
     })
     .map_err(|error| text(&error))?;
@@ -111,13 +117,13 @@ fn exports(program: &Path, promtool: &Path, folder: &Path) -> Result<(), String>
         }
     }
     let (_, metrics) = get(address, "/metrics").map_err(|error| text(&error))?;
-    judge(promtool, &metrics)?;
+    lint_metrics(promtool, &metrics)?;
     crate::chart::reference::check_scrape(&metrics)?;
     let expected = format!("holdfast_sessions{{lac=\"any\"}} {SESSIONS}\n");
     if !metrics.contains(&expected) {
         return Err(format!("no line {expected:?} in\n{metrics}"));
     }
-    let exported: BTreeSet<&str> = names(&metrics).collect();
+    let exported: BTreeSet<&str> = metric_names(&metrics).collect();
     for file in ["alerts.yml", "dashboard.json"].map(|name| folder.join(name)) {
         every_name_is_known(&file, &exported)?;
     }
@@ -125,7 +131,7 @@ fn exports(program: &Path, promtool: &Path, folder: &Path) -> Result<(), String>
 }
 
 /// Checks the metrics against the Prometheus conventions with `promtool check metrics`.
-fn judge(promtool: &Path, metrics: &str) -> Result<(), String> {
+fn lint_metrics(promtool: &Path, metrics: &str) -> Result<(), String> {
     let child = Command::new(promtool)
         .args(["check", "metrics"])
         .stdin(Stdio::piped())
@@ -148,9 +154,10 @@ fn judge(promtool: &Path, metrics: &str) -> Result<(), String> {
 
 fn every_name_is_known(file: &PathBuf, exported: &BTreeSet<&str>) -> Result<(), String> {
     let text = fs::read_to_string(file).map_err(|error| error.to_string())?;
-    let is_known =
-        |name: &&str| exported.contains(name) || OF_CLUSTERS.contains(name) || OF_RADIUS.contains(name);
-    let unknown: BTreeSet<&str> = names(&text).filter(|name| !is_known(name)).collect();
+    let is_known = |name: &&str| {
+        exported.contains(name) || CLUSTER_ONLY_METRICS.contains(name) || RADIUS_ONLY_METRICS.contains(name)
+    };
+    let unknown: BTreeSet<&str> = metric_names(&text).filter(|name| !is_known(name)).collect();
     match unknown.is_empty() {
         true => Ok(()),
         false => Err(format!(
@@ -161,7 +168,7 @@ fn every_name_is_known(file: &PathBuf, exported: &BTreeSet<&str>) -> Result<(), 
 }
 
 /// Returns the words in `text` that start with `holdfast_`.
-fn names(text: &str) -> impl Iterator<Item = &str> {
+fn metric_names(text: &str) -> impl Iterator<Item = &str> {
     let words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
     words.filter(|word| word.starts_with("holdfast_"))
 }

@@ -11,17 +11,17 @@ mod topology;
 use std::path::Path;
 use std::time::Duration;
 
-use holdfast_host::command::own_program;
+use holdfast_host::command::current_executable;
 use holdfast_host::{Error, Result};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::qemu_machine::Machine;
 
 use self::topology::Wiring;
-use super::cargo::transcribe;
+use super::cargo::run_captured;
 use super::{Context, Outcome};
 
 /// The emulated machine takes about ten minutes of CPU time, and several times as long on a busy host.
-const LIMIT: Duration = Duration::from_secs(3600);
+const TIMEOUT: Duration = Duration::from_secs(3600);
 /// The machine's exit code says nothing about the test, so the test prints this line.
 const PASSED: &str = "the scenario on igb has passed";
 
@@ -54,9 +54,9 @@ fn on_igb(node: &Path) -> Result<()> {
     let folder = tempfile::tempdir().map_err(|source| Error::io("temporary directory", source))?;
     let machine = Machine::with_igb(topology::IGB_CABLES)?.with_program("holdfast", node);
     let arguments = ["test", "--in-emulated-machine", "/bin/holdfast"];
-    let (_, transcript) = transcribe(
-        &mut machine.command(&own_program(), &arguments, folder.path())?,
-        LIMIT,
+    let (_, transcript) = run_captured(
+        &mut machine.command(&current_executable(), &arguments, folder.path())?,
+        TIMEOUT,
     );
     expect_that(transcript.contains(PASSED), || transcript.clone())?;
     transcript

@@ -8,7 +8,7 @@ use std::path::Path;
 use super::purity::{code_of, crate_sources, relative, without_tests};
 
 /// The accessors, and the rows for the library's own tests.
-const EXEMPT: [&str; 2] = ["cluster/src/overloaded/", "cluster/src/testing.rs"];
+const EXEMPT: [&str; 2] = ["cluster/src/overloaded", "cluster/src/testing.rs"];
 
 /// `ncps` stands for the overloaded fields of `NcpRow`, because the accessors return only entries of IPCP and IPV6CP.
 const FIELDS: [&str; 6] = [

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use holdfast_dist::package;
 use holdfast_host::{Error, Result};
-use holdfast_lab::debian::PATIENCE;
+use holdfast_lab::debian::GUEST_COMMAND_TIMEOUT;
 use holdfast_lab::guest::Guest;
 use holdfast_lab::{cleanup, node_program};
 
@@ -23,7 +23,7 @@ const FIRST: &str = "1.0";
 const NEXT: &str = "1.1";
 const ROLLBACK: &str = "an upgrade is rolled back, repeated and finalized";
 const LATER_RELEASE: &str = "an upgrade to a later release";
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub fn run(context: &Context) -> Outcome {
     context.with_node(|node| {
@@ -36,7 +36,7 @@ pub fn run(context: &Context) -> Outcome {
         }
         if context.long && LATER_RELEASE.contains(&context.filter) {
             let next = node_program::build_next().map_err(Error::unmet);
-            let played = next.and_then(|next| play(node, &next));
+            let played = next.and_then(|next| run_upgrade_tests(node, &next));
             outcome
                 .merge(played.unwrap_or_else(|error| {
                     Outcome::single("build of the packages", Err(error.to_string()))
@@ -48,7 +48,7 @@ pub fn run(context: &Context) -> Outcome {
 
 fn roll_back(node: &Path) -> Result<()> {
     let previous = node_program::build_release(node_program::PREVIOUS_RELEASE).map_err(Error::unmet)?;
-    let folder = cleanup::temporary_folder("holdfast-packages-").map_err(Error::unmet)?;
+    let folder = cleanup::temporary_dir("holdfast-packages-").map_err(Error::unmet)?;
     lifecycle::rollback(&[
         package::build(&previous, PREVIOUS, folder.path())?,
         package::build(node, FIRST, folder.path())?,
@@ -56,8 +56,8 @@ fn roll_back(node: &Path) -> Result<()> {
 }
 
 /// Runs the two upgrade tests in parallel, because their guests mostly wait.
-fn play(node: &Path, next: &Path) -> Result<Outcome> {
-    let folder = cleanup::temporary_folder("holdfast-packages-");
+fn run_upgrade_tests(node: &Path, next: &Path) -> Result<Outcome> {
+    let folder = cleanup::temporary_dir("holdfast-packages-");
     let folder = folder.map_err(|source| Error::io("a folder for packages", source))?;
     let packages = [
         package::build(node, FIRST, folder.path())?,
@@ -65,8 +65,11 @@ fn play(node: &Path, next: &Path) -> Result<Outcome> {
     ];
     let text = |result: Result<()>| result.map_err(|error| error.to_string());
     scope(|scope| {
-        let turn = scope.spawn(|| text(rolling_restart::waits(&packages)));
-        let mut outcome = Outcome::single("from install to purge", text(lifecycle::life(&packages)));
+        let turn = scope.spawn(|| text(rolling_restart::restart_waits_for_missing_member(&packages)));
+        let mut outcome = Outcome::single(
+            "from install to purge",
+            text(lifecycle::install_to_purge(&packages)),
+        );
         let turn = turn
             .join()
             .expect("a test that fails says so instead of panicking");
@@ -89,21 +92,21 @@ fn install(host: &Guest, version: &str) -> Result<()> {
 
 /// Waits until the newly installed binary runs. The service restarts automatically, some time after apt has
 /// exited.
-fn is_new(host: &Guest) -> Result<()> {
+fn wait_for_new_binary(host: &Guest) -> Result<()> {
     let look = "[ \"$(readlink /proc/$(systemctl show -P MainPID holdfast)/exe)\" = /usr/bin/holdfast ]";
     wait_for(host, "the new program to run", look)
 }
 
 fn wait_for(guest: &Guest, what: &str, script: &str) -> Result<()> {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + GUEST_COMMAND_TIMEOUT;
     while guest.run(script)?.status != 0 {
         if Instant::now() > until {
             return Err(Error::Timeout {
                 what: what.to_owned(),
-                after: PATIENCE,
+                after: GUEST_COMMAND_TIMEOUT,
             });
         }
-        sleep(LOOK);
+        sleep(POLL_INTERVAL);
     }
     Ok(())
 }

@@ -46,11 +46,11 @@ pub fn run_all(image: &Image, tests: &[LabTest], filter: &str) -> Outcome {
         let _taken = slots.take(test.guests);
         Outcome::single(test.name, run_one(image, test))
     };
-    side_by_side(&largest_first, room, run).into_iter().collect()
+    parallel_map(&largest_first, room, run).into_iter().collect()
 }
 
 /// Applies `work` to the items in order, on `threads` threads. The results are unordered.
-pub fn side_by_side<T: Sync, R: Send>(items: &[T], threads: usize, work: impl Fn(&T) -> R + Sync) -> Vec<R> {
+pub fn parallel_map<T: Sync, R: Send>(items: &[T], threads: usize, work: impl Fn(&T) -> R + Sync) -> Vec<R> {
     let taken = AtomicUsize::new(0);
     let next = || items.get(taken.fetch_add(1, Ordering::Relaxed));
     thread::scope(|scope| {
@@ -86,14 +86,14 @@ struct Slots {
     all: usize,
 }
 
-struct Taken<'a> {
+struct SlotGuard<'a> {
     slots: &'a Slots,
     count: usize,
 }
 
 impl Slots {
     /// Takes `count` slots, or all there are if that is less.
-    fn take(&self, count: usize) -> Taken<'_> {
+    fn take(&self, count: usize) -> SlotGuard<'_> {
         let count = count.min(self.all);
         let free = self.free.lock().expect("no panic while the slots are locked");
         let mut free = self
@@ -101,11 +101,11 @@ impl Slots {
             .wait_while(free, |free| *free < count)
             .expect("no panic while the slots are locked");
         *free -= count;
-        Taken { slots: self, count }
+        SlotGuard { slots: self, count }
     }
 }
 
-impl Drop for Taken<'_> {
+impl Drop for SlotGuard<'_> {
     fn drop(&mut self) {
         *self
             .slots

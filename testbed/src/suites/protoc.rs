@@ -8,10 +8,10 @@ use std::time::Duration;
 use holdfast_host::command::on_path;
 use holdfast_host::toolchain::cargo;
 
-use super::cargo::transcribe;
+use super::cargo::run_captured;
 use super::{Context, Outcome};
 
-const LIMIT: Duration = Duration::from_secs(600);
+const BUILD_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub fn run(context: &Context) -> Outcome {
     if !on_path("protoc") {
@@ -35,7 +35,7 @@ pub fn run(context: &Context) -> Outcome {
         .env("PATH", path)
         .env("PROTOC", "/nonexistent/protoc")
         .current_dir(&context.workspace);
-    let (success, transcript) = transcribe(&mut command, LIMIT);
+    let (success, transcript) = run_captured(&mut command, BUILD_TIMEOUT);
     Outcome::single(
         "build without protoc",
         if success { Ok(()) } else { Err(transcript) },

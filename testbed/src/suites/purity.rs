@@ -65,24 +65,27 @@ pub fn run(context: &Context) -> Outcome {
     for (directory, except) in PURE {
         outcome.add(
             directory,
-            verdict(impurities(&context.workspace, directory, except)),
+            fail_if_any(impurities(&context.workspace, directory, except)),
         );
     }
-    outcome.add("unsafe code", verdict(unsafe_code(&context.workspace)));
+    outcome.add("unsafe code", fail_if_any(unsafe_code(&context.workspace)));
     outcome.add(
         "the code map",
-        code_map::differences(&context.workspace).and_then(verdict),
+        code_map::differences(&context.workspace).and_then(fail_if_any),
     );
-    outcome.add("log targets", verdict(log_targets::find(&context.workspace)));
-    outcome.add("module cycles", verdict(module_cycles::find(&context.workspace)));
+    outcome.add("log targets", fail_if_any(log_targets::find(&context.workspace)));
+    outcome.add(
+        "module cycles",
+        fail_if_any(module_cycles::find(&context.workspace)),
+    );
     outcome.add(
         "overloaded fields",
-        verdict(overloaded_fields::find(&context.workspace)),
+        fail_if_any(overloaded_fields::find(&context.workspace)),
     );
     outcome
 }
 
-fn verdict(findings: Vec<String>) -> Result<(), String> {
+fn fail_if_any(findings: Vec<String>) -> Result<(), String> {
     if findings.is_empty() {
         Ok(())
     } else {
@@ -92,7 +95,8 @@ fn verdict(findings: Vec<String>) -> Result<(), String> {
 
 fn impurities(workspace: &Path, directory: &str, except: &[&str]) -> Vec<String> {
     let mut findings = Vec::new();
-    let files = sources(&workspace.join(directory));
+    let mut files = sources(&workspace.join(directory));
+    files.extend(Some(workspace.join(directory).with_extension("rs")).filter(|root| root.is_file()));
     if files.is_empty() {
         findings.push(format!("{directory}: no source there"));
     }
@@ -273,7 +277,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn comments_and_literals_are_no_code() {
+    fn comments_and_literals_are_ignored() {
         let source = "let a = \"Instant \\\" Instant\"; // Instant\nlet b = r#\"Instant\"#; /* Instant */ let c: &'a Instant;";
         assert_eq!(
             find_words(&strip(source), &["Instant"], "x.rs"),
@@ -288,13 +292,13 @@ mod tests {
     }
 
     #[test]
-    fn words_are_whole() {
+    fn only_whole_words_match() {
         let code = "let operand = random();\nuse rand::rng;";
         assert_eq!(find_words(code, &["rand"], "x.rs"), ["x.rs:2: rand"]);
     }
 
     #[test]
-    fn tests_are_left_out() {
+    fn test_modules_are_ignored() {
         let code = "fn a() {}\n#[cfg(test)]\nmod tests {\n use std::time::Instant;\n}";
         assert_eq!(without_tests(code), "fn a() {}");
     }

@@ -20,7 +20,7 @@ use holdfast_lab::dialup::{Client, Dialup, Interface};
 use holdfast_lab::guest::Guest;
 use holdfast_lab::image::Image;
 use holdfast_lab::server::{PASSWORD, Server, USERS};
-use holdfast_lab::{BEHIND_ADDRESS, LNS_ADDRESS};
+use holdfast_lab::{CORE_HOST_ADDRESS, LNS_ADDRESS};
 
 use super::parallel::{LabTest, run_all};
 use super::{Context, Outcome};
@@ -54,12 +54,12 @@ const TESTS: &[LabTest] = &[
     LabTest {
         name: "FreeRADIUS: route, rates, Session-Timeout",
         guests: 1,
-        run: radius::product,
+        run: radius::route_rates_and_timeout,
     },
     LabTest {
         name: "FreeRADIUS: walled garden, switched by CoA",
         guests: 1,
-        run: walled_garden::switched,
+        run: walled_garden::toggled_by_coa,
     },
     LabTest {
         name: "an outgoing call: FreeRADIUS gets the number, and tshark decodes the messages",
@@ -109,7 +109,7 @@ const TESTS: &[LabTest] = &[
     LabTest {
         name: "the kernel forwards by itself: ping, and 10 MB over TCP each way",
         guests: 1,
-        run: fast_path::path,
+        run: fast_path::forwards_traffic,
     },
     LabTest {
         name: "brought by l2tpns, which is the LAC, from PPPoE",
@@ -129,7 +129,7 @@ const TESTS: &[LabTest] = &[
     LabTest {
         name: "two Holdfasts join two sites, and are killed in turn",
         guests: 0,
-        run: sites::two_of_ours,
+        run: sites::between_two_nodes,
     },
     LabTest {
         name: "MRU 1400, large pings",
@@ -159,12 +159,12 @@ const TESTS: &[LabTest] = &[
     LabTest {
         name: "IPv6 alone",
         guests: 1,
-        run: ipv6::alone,
+        run: ipv6::ipv6_only,
     },
     LabTest {
         name: "IPv6 asked for and not there",
         guests: 1,
-        run: ipv6::not_there,
+        run: ipv6::not_configured,
     },
     LabTest {
         name: "IPv6: kill -9 and start again",
@@ -179,12 +179,12 @@ const TESTS: &[LabTest] = &[
     LabTest {
         name: "vanish, redial from the same address and port",
         guests: 2,
-        run: redial::vanish,
+        run: redial::power_loss,
     },
     LabTest {
         name: "the same with a fixed address",
         guests: 2,
-        run: redial::vanish_with_fixed_address,
+        run: redial::power_loss_with_static_address,
     },
     LabTest {
         name: "kill -9 and start again",
@@ -242,17 +242,17 @@ fn subscriber(number: usize) -> Dialup {
 
 /// Connects a client. Errors include the daemon's log.
 fn connect<'g>(guest: &'g Guest, server: &Server, dialup: &Dialup) -> Result<(Client<'g>, Interface)> {
-    explain(server, Client::connect(guest, dialup))
+    with_daemon_log(server, Client::connect(guest, dialup))
 }
 
 /// Adds the daemon's log to a failure.
-fn explain<T>(server: &Server, result: Result<T>) -> Result<T> {
+fn with_daemon_log<T>(server: &Server, result: Result<T>) -> Result<T> {
     result.map_err(|error| Error::unmet(format!("{error}\n-- holdfast\n{}", server.log())))
 }
 
 /// Pings the host behind the LNS three times; every one must be answered.
 fn ping_host_behind(guest: &Guest) -> Result<()> {
     guest
-        .check(&format!("ping -c 3 -i 0.2 -W 2 {BEHIND_ADDRESS}"))
+        .check(&format!("ping -c 3 -i 0.2 -W 2 {CORE_HOST_ADDRESS}"))
         .map(drop)
 }

@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_test_that_did_not_run_is_a_fault() {
+    fn case_fails_if_its_test_did_not_run() {
         let test = numbered_test("fn s_30_old_ns() {", "x.rs").expect("a numbered test");
         let mut run = TestRun::default();
         assert!(check_scenario("S-30", std::slice::from_ref(&test), &run).is_err());

@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
 
-use holdfast_host::toolchain::{self, own_profile};
+use holdfast_host::toolchain::{self, current_profile};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::cargo::{LIMIT, cargo, transcribe};
-use super::parallel::side_by_side;
+use super::cargo::{CARGO_TIMEOUT, cargo, run_captured};
+use super::parallel::parallel_map;
 use super::{Context, Failure, Outcome};
 
 /// The crates whose tests use real time. A low priority would make them miss their deadlines.
@@ -33,8 +33,8 @@ pub fn build_suite(context: &Context) -> Outcome {
     let (mut run, _) = built(context);
     let compiled = built_once(&run.transcript);
     if run.success {
-        let doc = ["test", "--profile", &own_profile(), "--workspace", "--doc"];
-        run.take(cargo(&context.workspace, &doc));
+        let doc = ["test", "--profile", &current_profile(), "--workspace", "--doc"];
+        run.add_output(cargo(&context.workspace, &doc));
     }
     let mut outcome = run.outcome();
     outcome.add("nothing is built twice", compiled);
@@ -81,25 +81,29 @@ pub fn test_run(context: &Context) -> TestRun {
         if !run.success {
             return run;
         }
-        let (waiting, computing): (Vec<_>, Vec<_>) = programs.into_iter().partition(Program::uses_real_time);
-        let run_lane = |lane: &Vec<Program>| {
+        let (waiting, computing): (Vec<_>, Vec<_>) =
+            programs.into_iter().partition(TestBinary::uses_real_time);
+        let run_lane = |lane: &Vec<TestBinary>| {
             lane.iter()
                 .map(|program| program.run(context.long))
                 .collect::<Vec<_>>()
         };
-        let results = side_by_side(&[waiting, computing], 2, run_lane);
-        results.into_iter().flatten().for_each(|result| run.take(result));
+        let results = parallel_map(&[waiting, computing], 2, run_lane);
+        results
+            .into_iter()
+            .flatten()
+            .for_each(|result| run.add_output(result));
         run
     })
 }
 
 /// The test programs of the workspace, built once in a run of the test command.
-pub fn built(context: &Context) -> (TestRun, Vec<Program>) {
+pub fn built(context: &Context) -> (TestRun, Vec<TestBinary>) {
     context.once("test-programs", || build(&context.workspace))
 }
 
-fn build(workspace: &Path) -> (TestRun, Vec<Program>) {
-    let profile = own_profile();
+fn build(workspace: &Path) -> (TestRun, Vec<TestBinary>) {
+    let profile = current_profile();
     let test = ["test", "--profile", &profile, "--workspace", "--no-run"];
     let format = ["--message-format=json-render-diagnostics"];
     let mut command = toolchain::cargo();
@@ -108,7 +112,7 @@ fn build(workspace: &Path) -> (TestRun, Vec<Program>) {
     if std::env::var_os("RUSTC_WRAPPER").is_none() {
         command.env("RUSTC_WRAPPER", workspace.join("testbed/rustc-for-tests"));
     }
-    let (success, messages) = transcribe(&mut command, LIMIT);
+    let (success, messages) = run_captured(&mut command, CARGO_TIMEOUT);
     let words = messages.lines().filter(|line| !line.starts_with('{'));
     let run = TestRun {
         success,
@@ -120,7 +124,7 @@ fn build(workspace: &Path) -> (TestRun, Vec<Program>) {
 
 /// A test binary.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Program {
+pub struct TestBinary {
     pub file: PathBuf,
     /// The crate's directory, in which cargo would run the binary.
     pub folder: PathBuf,
@@ -128,7 +132,7 @@ pub struct Program {
     pub is_library: bool,
 }
 
-impl Program {
+impl TestBinary {
     fn uses_real_time(&self) -> bool {
         REAL_TIME.iter().any(|directory| self.folder.ends_with(directory))
     }
@@ -149,7 +153,7 @@ impl Program {
         if self.uses_real_time() && !self.is_library {
             command.arg(format!("--test-threads={WAITING_THREADS}"));
         }
-        let result = transcribe(&mut command, LIMIT);
+        let result = run_captured(&mut command, CARGO_TIMEOUT);
         let (name, seconds) = (
             self.file.file_name().unwrap_or_default(),
             start.elapsed().as_secs(),
@@ -162,12 +166,12 @@ impl Program {
 }
 
 /// Parses a JSON message from cargo. Returns `None` unless it describes a test binary.
-fn program_of(message: &str) -> Option<Program> {
+fn program_of(message: &str) -> Option<TestBinary> {
     let message: Value = serde_json::from_str(message).ok()?;
     let holds_tests = message["profile"]["test"].as_bool()?;
     let manifest = Path::new(message["manifest_path"].as_str()?);
     let file = message["executable"].as_str().filter(|_| holds_tests)?;
-    Some(Program {
+    Some(TestBinary {
         file: file.into(),
         folder: manifest.parent()?.to_path_buf(),
         is_library: message["target"]["kind"][0] == "lib",
@@ -200,9 +204,9 @@ impl TestRun {
     }
 
     /// Adds the results from the output of a test binary or of the doctests.
-    pub fn take(&mut self, (success, transcript): (bool, String)) {
+    pub fn add_output(&mut self, (success, transcript): (bool, String)) {
         self.success &= success;
-        for (name, verdict) in transcript.lines().filter_map(verdict_of) {
+        for (name, verdict) in transcript.lines().filter_map(parse_result_line) {
             self.passed += usize::from(verdict == "ok");
             let entry = self
                 .verdicts
@@ -218,7 +222,7 @@ impl TestRun {
 }
 
 /// Reads a line such as `test channel::tests::s_33_wrap ... ok`.
-fn verdict_of(line: &str) -> Option<(&str, &str)> {
+fn parse_result_line(line: &str) -> Option<(&str, &str)> {
     let (name, verdict) = line.strip_prefix("test ")?.rsplit_once(" ... ")?;
     // "ignored" may be followed by the reason.
     let verdict = verdict.split([',', ' ']).next().unwrap_or(verdict);
@@ -230,10 +234,10 @@ fn verdict_of(line: &str) -> Option<(&str, &str)> {
 
 #[cfg(test)]
 mod tests {
-    use super::{built_once, program_of, verdict_of};
+    use super::{built_once, parse_result_line, program_of};
 
     #[test]
-    fn a_crate_of_others_that_only_tests_build_is_told() {
+    fn dependency_built_only_for_tests_is_reported() {
         let own = "   Compiling holdfast v0.1.0 (/x/node)\ntest a ... ok\n";
         assert_eq!(built_once(own), Ok(()));
         let again = built_once(&format!("{own}   Compiling nix v0.31.3\n")).unwrap_err();
@@ -244,21 +248,24 @@ mod tests {
     }
 
     #[test]
-    fn verdicts_are_read() {
-        assert_eq!(verdict_of("test a::s_1_b ... ok"), Some(("a::s_1_b", "ok")));
+    fn result_lines_are_parsed() {
         assert_eq!(
-            verdict_of("test a::b - should panic ... FAILED"),
+            parse_result_line("test a::s_1_b ... ok"),
+            Some(("a::s_1_b", "ok"))
+        );
+        assert_eq!(
+            parse_result_line("test a::b - should panic ... FAILED"),
             Some(("a::b", "FAILED"))
         );
         assert_eq!(
-            verdict_of("test a::b ... ignored, needs root"),
+            parse_result_line("test a::b ... ignored, needs root"),
             Some(("a::b", "ignored"))
         );
-        assert_eq!(verdict_of("test result: ok. 3 passed; 0 failed"), None);
+        assert_eq!(parse_result_line("test result: ok. 3 passed; 0 failed"), None);
     }
 
     #[test]
-    fn programs_of_tests_are_found_among_what_was_built() {
+    fn test_binaries_are_found_in_cargo_output() {
         let message = |test: &str| {
             format!(
                 "{{\"reason\":\"compiler-artifact\",\"manifest_path\":\"/x/node/Cargo.toml\",\"profile\":{{\"test\":{test}}},\

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use holdfast_host::toolchain::{target_folder, workspace};
+use holdfast_host::toolchain::{target_dir, workspace};
 use md5::{Digest, Md5};
 
 use crate::suites::Outcome;
@@ -21,7 +21,7 @@ impl Progress {
         let mut hash = Md5::new();
         hash_tree(workspace(), &mut hash)?;
         let name: String = hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect();
-        let all = target_folder().join("long-progress");
+        let all = target_dir().join("long-progress");
         let directory = all.join(name);
         if !directory.is_dir() {
             let _ = fs::remove_dir_all(all); // It does not exist before the first run.

@@ -12,7 +12,7 @@ const EXCERPT_LINES: usize = 10;
 
 /// Result and resource use of a finished suite.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Finished {
+pub struct SuiteResult {
     pub name: String,
     pub outcome: Outcome,
     pub elapsed: Duration,
@@ -20,7 +20,7 @@ pub struct Finished {
     pub cpu: Duration,
 }
 
-impl Finished {
+impl SuiteResult {
     /// The suite's line, and the whole output of its failures.
     pub fn text(&self) -> String {
         let failures = self.outcome.failures.iter().map(|failure| {
@@ -48,7 +48,7 @@ impl Finished {
 }
 
 /// Prints the summary, and returns the exit code of the test command.
-pub fn summarize(results: &[Finished], elapsed: Duration) -> ExitCode {
+pub fn summarize(results: &[SuiteResult], elapsed: Duration) -> ExitCode {
     println!("\nSummary after {} s", elapsed.as_secs());
     results
         .iter()

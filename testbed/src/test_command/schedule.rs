@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn suites_that_wait_run_beside_one_that_computes_and_never_beside_one_that_measures() {
+    fn waiting_suites_overlap_cpu_bound_ones_but_not_benchmarks() {
         let mut schedule = schedule(
             &["build", "clippy", "unit", "radius", "chaos", "demo", "bench"],
             2,

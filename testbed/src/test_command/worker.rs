@@ -1,4 +1,5 @@
-//! Runs each suite in a process of its own, so that suites can run side by side with separate output, priority and CPU time.
+//! Runs each suite in a process of its own, so that suites can run side by side with separate output,
+//! priority and CPU time.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
@@ -6,21 +7,21 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-use holdfast_host::command::own_program;
+use holdfast_host::command::current_executable;
 use holdfast_lab::process::ProcessGroup;
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike;
 
-use super::report::Finished;
+use super::report::SuiteResult;
 use super::schedule::Schedule;
-use crate::suites::cargo::transcribe;
+use crate::suites::cargo::run_captured;
 use crate::suites::{Context, Load, Outcome, Suite};
 
 /// A last resort: each suite has its own, shorter timeouts.
-const LIMIT: Duration = Duration::from_secs(24 * 3600);
+const SUITE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// Runs the suites. With more than one job, a suite's output is printed when the suite ends.
-pub fn run_all(suites: Vec<&'static Suite>, jobs: usize, context: &Context) -> Vec<Finished> {
+pub fn run_all(suites: Vec<&'static Suite>, jobs: usize, context: &Context) -> Vec<SuiteResult> {
     let (count, mut schedule) = (suites.len(), Schedule::new(suites, jobs));
     let (sender, receiver) = mpsc::channel();
     let mut results = Vec::new();
@@ -44,7 +45,7 @@ pub fn run_all(suites: Vec<&'static Suite>, jobs: usize, context: &Context) -> V
 pub fn run_here(suite: &Suite, context: &Context) -> ExitCode {
     let start = Instant::now();
     let outcome = context.progress.step(suite.name, || (suite.run)(context));
-    let finished = Finished {
+    let finished = SuiteResult {
         name: suite.name.to_owned(),
         outcome,
         elapsed: start.elapsed(),
@@ -61,7 +62,7 @@ pub fn run_here(suite: &Suite, context: &Context) -> ExitCode {
 }
 
 /// Runs a suite in a child process. Returns its captured output and its result.
-fn run_process(suite: &Suite, context: &Context, is_shared: bool) -> (String, Finished) {
+fn run_process(suite: &Suite, context: &Context, is_shared: bool) -> (String, SuiteResult) {
     let niceness = if is_shared && suite.load == Load::Computes {
         "19"
     } else {
@@ -70,7 +71,7 @@ fn run_process(suite: &Suite, context: &Context, is_shared: bool) -> (String, Fi
     let mut command = Command::new("nice");
     command
         .args(["-n", niceness])
-        .arg(own_program())
+        .arg(current_executable())
         .args(std::env::args_os().skip(1));
     command
         .args(["--worker", suite.name, "--scratch"])
@@ -80,15 +81,15 @@ fn run_process(suite: &Suite, context: &Context, is_shared: bool) -> (String, Fi
     }
     let start = Instant::now();
     let output = match is_shared {
-        true => transcribe(&mut command, LIMIT).1,
+        true => run_captured(&mut command, SUITE_TIMEOUT).1,
         false => {
             let ended = ProcessGroup::spawn(command.stdin(std::process::Stdio::null()))
-                .and_then(|mut process| process.wait(LIMIT));
+                .and_then(|mut process| process.wait(SUITE_TIMEOUT));
             ended.err().map(|error| format!("{error}\n")).unwrap_or_default()
         }
     };
     let json = fs::read(result_file(&context.scratch, suite)).unwrap_or_default();
-    let finished = serde_json::from_slice(&json).unwrap_or_else(|_| Finished {
+    let finished = serde_json::from_slice(&json).unwrap_or_else(|_| SuiteResult {
         name: suite.name.to_owned(),
         outcome: Outcome::single("the suite ended without a result", Err(output.clone())),
         elapsed: start.elapsed(),

@@ -14,7 +14,7 @@ use holdfast_protocol::{Connection, Event, Secret, SessionId, Settings, Snapshot
 
 const LOCAL: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 1);
 /// Delay after a restart before unfinished PPP negotiations start again.
-const PAUSE: Duration = Duration::from_secs(1);
+const PPP_RESTART_DELAY: Duration = Duration::from_secs(1);
 
 /// A datagram to a LAC.
 #[derive(Clone, Debug)]
@@ -121,7 +121,7 @@ impl Lns {
     /// Restores all tunnels and sessions from the table.
     pub fn start(&mut self, now: Duration) {
         self.dead = false;
-        self.restart_ppp_at = Some(now + PAUSE);
+        self.restart_ppp_at = Some(now + PPP_RESTART_DELAY);
         for (id, row) in std::mem::take(&mut self.rows) {
             let connection = Connection::restore(self.settings.clone(), now, &row.snapshot);
             let mut sessions = row.sessions;
@@ -140,12 +140,12 @@ impl Lns {
                     sessions,
                 },
             );
-            self.settle(now, id);
+            self.process_events(now, id);
         }
     }
 
     /// Simulates a crash that also loses the table.
-    pub fn forget(&mut self) {
+    pub fn lose_state(&mut self) {
         self.tunnels.clear();
         self.requests.clear();
     }
@@ -167,7 +167,7 @@ impl Lns {
                     return;
                 };
                 let _ = tunnel.connection.handle_input(now, octets);
-                self.settle(now, id);
+                self.process_events(now, id);
             }
             Packet::Data(packet) => {
                 let (Some(id), Some(session)) = (packet.tunnel, packet.session) else {
@@ -207,7 +207,7 @@ impl Lns {
             for session in due {
                 self.drive_link(now, id, session);
             }
-            self.settle(now, id);
+            self.process_events(now, id);
         }
     }
 
@@ -241,7 +241,7 @@ impl Lns {
                         sessions: BTreeMap::new(),
                     },
                 );
-                self.settle(now, id);
+                self.process_events(now, id);
             }
             Err(refusal) => self.replies.push(Reply {
                 lac,
@@ -252,7 +252,7 @@ impl Lns {
     }
 
     /// Handles the tunnel's events, commits all progress, and sends the released datagrams.
-    fn settle(&mut self, now: Duration, id: TunnelId) {
+    fn process_events(&mut self, now: Duration, id: TunnelId) {
         while let Some(event) = self
             .tunnels
             .get_mut(&id)
@@ -342,7 +342,7 @@ impl Lns {
         }
         link.handle_input(now, payload);
         self.drive_link(now, id, local);
-        self.settle(now, id);
+        self.process_events(now, id);
     }
 
     /// Handles all pending outputs of a PPP link.

@@ -10,7 +10,7 @@ use holdfast_lab::load_generator::{Authentication, HangUp, Impairment, Plan};
 
 use world::World;
 
-const BAD: Impairment = Impairment {
+const BAD_NETWORK: Impairment = Impairment {
     loss: 5.0,
     duplication: 2.0,
     reordering: 10.0,
@@ -28,7 +28,7 @@ fn plan(sessions: u32, tunnels: u32) -> Plan {
 }
 
 #[test]
-fn every_way_to_authenticate_and_to_be_connected() {
+fn all_auth_methods_work_with_and_without_proxy_and_sequencing() {
     for authentication in [
         Authentication::Any,
         Authentication::Pap,
@@ -66,7 +66,7 @@ fn every_way_to_authenticate_and_to_be_connected() {
 }
 
 #[test]
-fn a_secret_is_wanted_on_both_sides() {
+fn tunnel_needs_the_same_secret_on_both_sides() {
     for (ours, theirs, up) in [
         (Some("right"), Some("right"), 4),
         (Some("wrong"), Some("right"), 0),
@@ -86,10 +86,10 @@ fn a_secret_is_wanted_on_both_sides() {
 }
 
 #[test]
-fn a_bad_network_costs_time_and_no_sessions() {
+fn impaired_network_loses_no_sessions() {
     for seed in 1..=3 {
         let mut world = World::new(Plan {
-            impairment: BAD,
+            impairment: BAD_NETWORK,
             seed,
             ..plan(500, 20)
         });
@@ -122,7 +122,7 @@ fn a_bad_network_costs_time_and_no_sessions() {
 }
 
 #[test]
-fn the_death_of_the_server_is_silence_and_nothing_else() {
+fn server_restart_causes_only_a_traffic_gap() {
     let mut world = World::new(plan(200, 10));
     world.dial();
     world.run(Duration::from_secs(5));
@@ -152,11 +152,11 @@ fn the_death_of_the_server_is_silence_and_nothing_else() {
 }
 
 #[test]
-fn sessions_that_the_server_forgets_do_not_escape() {
+fn liveness_check_detects_lost_server_state() {
     let mut world = World::new(plan(50, 5));
     world.dial();
     world.run(Duration::from_secs(5));
-    world.lns.forget();
+    world.lns.lose_state();
     let checked = world.check();
     assert_eq!((checked.tunnels_stuck(), checked.sessions_silent()), (5, 50));
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use holdfast_lab::load_generator::{Checked, Event, Fleet, Link, Plan, Report, Transmit};
+use holdfast_lab::load_generator::{Event, Fleet, Link, LivenessResult, Plan, Report, Transmit};
 
 use crate::lns::{Lns, Reply};
 
@@ -39,7 +39,7 @@ impl World {
         self.fleet.report(self.now)
     }
 
-    pub fn check(&mut self) -> Checked {
+    pub fn check(&mut self) -> LivenessResult {
         while self.fleet.poll_event().is_some() {}
         self.fleet.start_check(self.now, Duration::from_secs(35));
         self.run(Duration::from_secs(36));

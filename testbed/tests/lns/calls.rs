@@ -10,7 +10,7 @@ use holdfast_telemetry::metrics::{Counter, Limit};
 
 use crate::commit_before_reply::online;
 use crate::seconds;
-use crate::world::{InFlight, Way, World};
+use crate::world::{InFlight, ProposalDelivery, World};
 
 fn session(id: u16) -> SessionId {
     SessionId::new(id).expect("not zero")
@@ -30,7 +30,7 @@ fn icrq(id: u16) -> Message {
 }
 
 /// Returns the result and error codes of the CDN that ended the LAC's call.
-pub fn told(world: &World, lac: usize, id: u16) -> Option<(u16, Option<u16>)> {
+pub fn cdn_codes(world: &World, lac: usize, id: u16) -> Option<(u16, Option<u16>)> {
     match &world.lacs[lac].line.calls[&session(id)].end {
         Some(CallEnd::Peer(Some(cdn))) => {
             let Cdn { result, .. } = &**cdn;
@@ -41,7 +41,7 @@ pub fn told(world: &World, lac: usize, id: u16) -> Option<(u16, Option<u16>)> {
 }
 
 #[test]
-fn s_72_an_id_given_to_a_new_call_ends_the_old_one_and_its_session() {
+fn s_72_reused_session_id_ends_the_old_call() {
     let mut world = online();
     let old: Vec<_> = world.sessions();
     world.inject_message(0, None, icrq(1));
@@ -51,13 +51,13 @@ fn s_72_an_id_given_to_a_new_call_ends_the_old_one_and_its_session() {
     assert_eq!(rows.len(), 1, "the new call alone");
     assert!(!old.contains(&(world.tunnel(), rows[0].0)));
     assert!(world.sessions().is_empty(), "no actor before the ICCN");
-    assert_eq!(world.rebirths(), 0);
+    assert_eq!(world.actor_restarts(), 0);
 }
 
 const WINDOW: u16 = 300;
 
 #[test]
-fn a_whole_window_of_calls_behind_a_gap_is_taken() {
+fn full_window_of_out_of_order_icrqs_is_accepted() {
     let mut world = World::new(1);
     world.configure(|config| config.l2tp.window = WINDOW);
     world.add_lac(0x1001, 0);
@@ -76,11 +76,11 @@ fn a_whole_window_of_calls_behind_a_gap_is_taken() {
         proposed + 2,
         "more sessions than one change may carry"
     );
-    assert_eq!(world.rebirths(), 0);
+    assert_eq!(world.actor_restarts(), 0);
 }
 
 #[test]
-fn s_77_a_call_without_iccn_is_given_up_after_a_minute() {
+fn s_77_call_without_iccn_times_out_after_a_minute() {
     let mut world = online();
     world.inject_message(0, None, icrq(9));
     world.run_for(seconds(2));
@@ -93,7 +93,7 @@ fn s_77_a_call_without_iccn_is_given_up_after_a_minute() {
 }
 
 #[test]
-fn s_77_the_minute_goes_on_over_a_restart() {
+fn s_77_iccn_timeout_survives_a_restart() {
     let mut world = online();
     world.inject_message(0, None, icrq(9));
     world.run_for(seconds(40));
@@ -105,12 +105,12 @@ fn s_77_the_minute_goes_on_over_a_restart() {
 }
 
 #[test]
-fn s_82_calls_beyond_the_tunnels_limit_are_refused_for_now() {
+fn s_82_calls_over_the_tunnel_limit_are_refused_temporarily() {
     let mut world = World::new(1);
     world.configure(|config| config.l2tp.max_sessions_per_tunnel = 2);
     world.add_lac(0x1001, 3);
     world.run_for(seconds(20));
-    assert_eq!(told(&world, 0, 3), Some((2, Some(error_code::NO_RESOURCES))));
+    assert_eq!(cdn_codes(&world, 0, 3), Some((2, Some(error_code::NO_RESOURCES))));
     assert_eq!(world.table().session_count(), 2);
     assert_eq!(world.metrics.hits(Limit::SessionsPerTunnel), 1);
     world.at_lac(0, |lac, now| lac.hang_up(now, session(1)));
@@ -124,18 +124,18 @@ fn s_82_calls_beyond_the_tunnels_limit_are_refused_for_now() {
 }
 
 #[test]
-fn s_83_a_draining_node_sends_calls_elsewhere_and_keeps_those_it_has() {
+fn s_83_draining_node_refuses_new_calls_and_keeps_existing_ones() {
     let mut world = online();
     world.lns.shared.gate.closing.store(true, Relaxed);
     world.at_lac(0, |lac, now| lac.place_call(now, 2));
     world.run_for(seconds(5));
-    assert_eq!(told(&world, 0, 2), Some((2, Some(error_code::TRY_ANOTHER))));
+    assert_eq!(cdn_codes(&world, 0, 2), Some((2, Some(error_code::TRY_ANOTHER))));
     assert!(world.lacs[0].first().client.is_up());
     assert_eq!(world.table().session_count(), 1);
 }
 
 #[test]
-fn s_127_a_pap_request_repeated_while_the_answer_is_out_asks_once() {
+fn s_127_repeated_pap_request_causes_one_access_request() {
     let mut world = World::new(1);
     world.radius_silent = true;
     world.add_lac(0x1001, 1);
@@ -144,26 +144,26 @@ fn s_127_a_pap_request_repeated_while_the_answer_is_out_asks_once() {
 }
 
 #[test]
-fn a_call_cleared_while_its_row_is_being_opened_leaves_nothing_behind() {
+fn call_cleared_during_its_open_commit_leaves_no_state() {
     let mut world = World::new(1);
     world.add_lac(0x1001, 1);
     world.run_until(seconds(60), |world| world.authentications == 1);
-    world.way = Way::Held;
+    world.way = ProposalDelivery::Held;
     world.run_until(seconds(5), |world| world.held() > 0);
     world.at_lac(0, |lac, now| lac.hang_up(now, session(1)));
     world.run_for(std::time::Duration::from_millis(50));
     let held = world.held();
-    world.way = Way::Open;
+    world.way = ProposalDelivery::Open;
     world.release(held);
     world.run_for(seconds(5));
     assert_eq!(world.table().session_count(), 0);
     assert!(world.sessions().is_empty());
-    assert_eq!(world.rebirths(), 0);
+    assert_eq!(world.actor_restarts(), 0);
     assert_eq!(world.lacs[0].first().client.ups, 0);
 }
 
 #[test]
-fn a_freed_session_id_rests() {
+fn freed_session_id_is_not_reused_immediately() {
     let mut world = World::new(1);
     world.add_lac(0x1001, 0);
     world.run_for(seconds(1));
@@ -180,7 +180,7 @@ fn a_freed_session_id_rests() {
         world.at_lac(0, |lac, now| lac.hang_up(now, id));
         world.run_for(std::time::Duration::from_millis(50));
     }
-    assert_eq!(world.rebirths(), 0);
+    assert_eq!(world.actor_restarts(), 0);
 }
 
 /// The LAC's id of the call placed last.
@@ -189,7 +189,7 @@ fn call_id(world: &World) -> u16 {
 }
 
 #[test]
-fn a_sequenced_session_reserves_numbers_at_its_iccn_and_once_for_each_time_it_is_asked() {
+fn sequence_numbers_are_reserved_at_iccn_and_once_after_a_restart() {
     let mut world = World::new(1);
     world.sequencing = true;
     world.add_lac(0x1001, 1);

@@ -13,30 +13,30 @@ use crate::commit_before_reply::online;
 use crate::seconds;
 use crate::world::{Impairment, InFlight};
 
-const DEAF: Impairment = Impairment {
+const TOTAL_LOSS: Impairment = Impairment {
     loss: 100,
     duplication: 0,
     reordering: 0,
 };
 
 #[test]
-fn s_27_a_tombstone_acknowledges_for_31_seconds_also_after_a_restart() {
+fn s_27_closed_tunnel_acknowledges_for_31_s_across_a_restart() {
     let mut world = online();
     let tunnel = world.tunnel();
     // The acknowledgement is lost, so the LAC retransmits its StopCCN.
     world.at_lac(0, |lac, now| lac.line.connection.close(now, ResultCode::new(6)));
     world.run_for(Duration::from_millis(6));
-    world.impairment = DEAF;
+    world.impairment = TOTAL_LOSS;
     world.run_for(seconds(1));
     assert_eq!(world.state(tunnel), TunnelState::Closed);
     assert_eq!(world.table().session_count(), 0);
     // Anything that the LNS sends during the restart is lost too.
     world.restart(InFlight::Lost);
     world.impairment = Impairment::default();
-    let said = world.control_said();
+    let said = world.control_messages_sent();
     world.run_for(seconds(5));
     assert!(
-        world.control_said() > said,
+        world.control_messages_sent() > said,
         "the repeated StopCCN is acknowledged"
     );
     world.run_for(seconds(24));
@@ -47,7 +47,7 @@ fn s_27_a_tombstone_acknowledges_for_31_seconds_also_after_a_restart() {
 }
 
 #[test]
-fn a_tombstone_asked_for_too_early_is_asked_for_again() {
+fn tombstone_removal_is_retried_if_proposed_too_early() {
     let mut world = online();
     let tunnel = world.tunnel();
     world.at_lac(0, |lac, now| lac.line.connection.close(now, ResultCode::new(6)));
@@ -63,9 +63,9 @@ fn a_tombstone_asked_for_too_early_is_asked_for_again() {
 }
 
 #[test]
-fn s_40_a_dead_lac_is_given_up_with_its_sessions() {
+fn s_40_dead_lac_times_out_with_its_sessions() {
     let mut world = online();
-    world.impairment = DEAF;
+    world.impairment = TOTAL_LOSS;
     // The silence is noticed within 60 s, the retransmissions take 31 s; echoes may end the session sooner.
     world.run_for(seconds(100));
     let closed = [Counter::TunnelsClosed, Counter::TunnelsNoAnswer];
@@ -74,14 +74,14 @@ fn s_40_a_dead_lac_is_given_up_with_its_sessions() {
     assert!(world.sessions().is_empty());
     world.run_for(seconds(60));
     assert_eq!(world.table().tunnel_count(), 0);
-    assert_eq!(world.rebirths(), 0);
+    assert_eq!(world.actor_restarts(), 0);
 }
 
 #[test]
-fn our_stopccn_is_repeated_over_a_restart_until_it_is_acknowledged() {
+fn stopccn_is_retransmitted_across_a_restart() {
     let mut world = online();
     let tunnel = world.tunnel();
-    world.impairment = DEAF;
+    world.impairment = TOTAL_LOSS;
     world.at_tunnel(tunnel, |core, now| {
         core.close(now, ResultCode::new(6), terminate_cause::NAS_REBOOT)
     });
@@ -96,11 +96,11 @@ fn our_stopccn_is_repeated_over_a_restart_until_it_is_acknowledged() {
 }
 
 #[test]
-fn an_abandoned_tunnel_says_nothing_more_also_after_a_restart() {
+fn abandoned_tunnel_sends_nothing_even_after_a_restart() {
     let mut world = online();
     let tunnel = world.tunnel();
     // A message of ours waits for its acknowledgement when the tunnel is abandoned.
-    world.impairment = DEAF;
+    world.impairment = TOTAL_LOSS;
     let session = *world.sessions().first().expect("a session");
     world.at_tunnel(tunnel, |core, now| {
         let result = holdfast_protocol::message::Cdn::new(ResultCode::new(3));

@@ -7,9 +7,9 @@ use holdfast_cluster::records::TunnelState;
 use holdfast_protocol::avp::ResultCode;
 
 use crate::seconds;
-use crate::world::{Way, World};
+use crate::world::{ProposalDelivery, World};
 
-const MOMENT: Duration = Duration::from_millis(500);
+const SHORT_WAIT: Duration = Duration::from_millis(500);
 
 /// A world with one subscriber online.
 pub fn online() -> World {
@@ -23,17 +23,17 @@ pub fn online() -> World {
 }
 
 #[test]
-fn a_dial_in_stops_at_each_verdict_and_goes_on_with_it() {
+fn call_setup_waits_for_each_commit() {
     let mut world = World::new(1);
-    world.way = Way::Held;
+    world.way = ProposalDelivery::Held;
     world.add_lac(0x1001, 1);
     let (mut verdicts, mut rounds) = (0, 0);
     while !world.lacs[0].line.calls.values().any(|call| call.client.is_up()) {
-        world.run_for(MOMENT);
-        let (control, held) = (world.control_said(), world.held());
+        world.run_for(SHORT_WAIT);
+        let (control, held) = (world.control_messages_sent(), world.held());
         world.run_for(Duration::from_millis(400));
         assert_eq!(
-            world.control_said(),
+            world.control_messages_sent(),
             control,
             "control messages left without a verdict"
         );
@@ -44,23 +44,23 @@ fn a_dial_in_stops_at_each_verdict_and_goes_on_with_it() {
         rounds += 1;
         assert!(rounds < 40);
     }
-    assert_eq!(world.rebirths(), 0);
+    assert_eq!(world.actor_restarts(), 0);
     // One commit each for the SCCRP, the SCCCN with the following ICRQ, the ICCN, and the open link.
     assert!(verdicts >= 4, "{verdicts}");
     assert_eq!(world.lacs[0].first().client.ups, 1);
 }
 
 #[test]
-fn the_configure_ack_of_ipcp_waits_for_the_row() {
+fn ipcp_configure_ack_waits_for_the_commit() {
     let mut world = World::new(1);
     world.add_lac(0x1001, 1);
     world.run_until(seconds(60), |world| world.authentications == 1);
-    world.way = Way::Held;
+    world.way = ProposalDelivery::Held;
     world.run_for(seconds(5));
     assert!(!world.lacs[0].first().client.is_up());
     assert!(world.held() > 0);
     let held = world.held();
-    world.way = Way::Open;
+    world.way = ProposalDelivery::Open;
     world.release(held);
     world.run_for(seconds(5));
     let client = &world.lacs[0].first().client;
@@ -68,15 +68,15 @@ fn the_configure_ack_of_ipcp_waits_for_the_row() {
 }
 
 #[test]
-fn what_leaves_open_is_answered_after_it_is_accepted() {
+fn terminate_ack_waits_for_the_commit() {
     let mut world = online();
-    world.way = Way::Held;
+    world.way = ProposalDelivery::Held;
     let said = world.said.len();
     world.at_client(0, 1, |client, now| client.hang_up(now));
     world.run_for(seconds(1));
     assert_eq!(world.said.len(), said, "Terminate-Ack before the row was closed");
     let held = world.held();
-    world.way = Way::Open;
+    world.way = ProposalDelivery::Open;
     world.release(held);
     world.run_for(seconds(10));
     assert!(world.lacs[0].first().over, "the call is cleared");
@@ -84,50 +84,50 @@ fn what_leaves_open_is_answered_after_it_is_accepted() {
 }
 
 #[test]
-fn s_41_a_hello_is_acknowledged_after_acceptance() {
+fn s_41_hello_is_acknowledged_after_the_commit() {
     let mut world = online();
-    world.way = Way::Held;
-    let said = world.control_said();
+    world.way = ProposalDelivery::Held;
+    let said = world.control_messages_sent();
     world.inject_message(0, None, holdfast_protocol::message::Message::Hello);
-    world.run_for(MOMENT);
-    assert_eq!(world.control_said(), said);
+    world.run_for(SHORT_WAIT);
+    assert_eq!(world.control_messages_sent(), said);
     let held = world.held();
     world.release(held);
-    world.run_for(MOMENT);
-    assert_eq!(world.control_said(), said + 1);
+    world.run_for(SHORT_WAIT);
+    assert_eq!(world.control_messages_sent(), said + 1);
 }
 
 #[test]
-fn a_vanished_proposal_is_sent_again_after_100_ms_and_counts_once() {
+fn lost_proposal_is_resent_after_100_ms_and_applied_once() {
     let mut world = online();
     let tunnel = world.tunnel();
     let revision = world.table().tunnel(tunnel).expect("a tunnel").row().revision;
-    world.way = Way::Cut;
+    world.way = ProposalDelivery::Cut;
     world.inject_message(0, None, holdfast_protocol::message::Message::Hello);
     world.run_for(Duration::from_millis(50));
     let proposed = world.proposed;
-    world.way = Way::Held;
+    world.way = ProposalDelivery::Held;
     world.run_for(Duration::from_millis(49));
     assert_eq!(world.proposed, proposed, "not before 100 ms");
     world.run_for(Duration::from_millis(320));
     assert_eq!(world.proposed, proposed + 2, "after 100 ms, and 200 ms later");
     let held = world.held();
     world.release(held);
-    world.run_for(MOMENT);
+    world.run_for(SHORT_WAIT);
     let row = world.table().tunnel(tunnel).expect("a tunnel").row();
     assert_eq!(row.revision, revision + 1, "accepted once");
-    assert_eq!(world.rebirths(), 0);
+    assert_eq!(world.actor_restarts(), 0);
 }
 
 #[test]
-fn a_refused_change_leads_to_a_rebirth_and_the_tunnel_goes_on() {
+fn rejected_change_restores_the_tunnel_from_its_row() {
     let mut world = online();
     let tunnel = world.tunnel();
     // Another actor has reclaimed the tunnel, so the table rejects the next change.
-    world.usurp(tunnel);
+    world.reclaim_by_other_actor(tunnel);
     world.inject_message(0, None, holdfast_protocol::message::Message::Hello);
     world.run_for(seconds(2));
-    assert_eq!(world.rebirths(), 1);
+    assert_eq!(world.actor_restarts(), 1);
     let client = &world.lacs[0].first().client;
     assert_eq!((client.ups, client.downs), (1, 0));
     world.at_lac(0, |lac, now| lac.line.connection.close(now, ResultCode::new(6)));

@@ -29,7 +29,7 @@ fn dial_in(crash: Option<Crash>) -> World {
 fn a_subscriber_comes_online() {
     let mut world = dial_in(None);
     world.run_for(seconds(200));
-    assert_eq!(world.rebirths(), 0);
+    assert_eq!(world.actor_restarts(), 0);
     let client = &world.lacs[0].first().client;
     assert!(client.is_up() && client.downs == 0);
     assert_eq!(client.address().octets(), [10, 16, 1, 1]);
@@ -37,7 +37,7 @@ fn a_subscriber_comes_online() {
 }
 
 #[test]
-fn after_a_large_takeover_a_subscriber_is_served_before_the_turn_of_its_tunnel() {
+fn after_a_large_failover_active_sessions_are_restored_first() {
     let mut world = World::new(1);
     let lacs = Vec::from_iter((1..=40).map(|tunnel| world.add_lac(0x1000 + tunnel, 60)));
     world.run_for(seconds(10));
@@ -108,11 +108,11 @@ fn survives(crash: Crash) {
         tunnel.sessions().all(|(_, row)| row.is_open()),
         "{crash:?}: the row is not open"
     );
-    assert_eq!(world.rebirths(), 0, "{crash:?}");
+    assert_eq!(world.actor_restarts(), 0, "{crash:?}");
 }
 
 #[test]
-fn a_crash_after_any_input_of_a_hang_up_leaves_nothing_behind() {
+fn crash_during_hang_up_leaves_no_state() {
     for after in 0..40 {
         for in_flight in [InFlight::Lost, InFlight::Judged, InFlight::Late] {
             for says_it in [false, true] {
@@ -138,7 +138,7 @@ fn a_crash_after_any_input_of_a_hang_up_leaves_nothing_behind() {
 /// Once a disconnect is committed, any owner must end the session with that cause, because the disconnect may
 /// already have been reported as done.
 #[test]
-fn a_crash_after_any_input_of_an_end_of_ours_does_not_undo_it() {
+fn crash_does_not_undo_a_committed_disconnect() {
     let (mut ended, mut undecided) = (0, 0);
     for after in 0..40 {
         for in_flight in [InFlight::Lost, InFlight::Judged, InFlight::Late] {
@@ -150,7 +150,7 @@ fn a_crash_after_any_input_of_an_end_of_ours_does_not_undo_it() {
                     says_it,
                     in_flight,
                 };
-                match ends_as_decided(&mut world, crash) {
+                match disconnect_with_crash(&mut world, crash) {
                     true => ended += 1,
                     false => undecided += 1,
                 }
@@ -161,7 +161,7 @@ fn a_crash_after_any_input_of_an_end_of_ours_does_not_undo_it() {
 }
 
 /// Closes the session, crashes, and checks the outcome. Returns whether the disconnect was committed.
-fn ends_as_decided(world: &mut World, crash: Crash) -> bool {
+fn disconnect_with_crash(world: &mut World, crash: Crash) -> bool {
     let (tunnel, session) = *world.sessions().first().expect("a session");
     world.crash = Some(crash);
     world.at_session(tunnel, session, |core, now| {
@@ -187,7 +187,7 @@ fn ends_as_decided(world: &mut World, crash: Crash) -> bool {
 }
 
 #[test]
-fn a_crash_after_any_input_of_a_tunnels_end_leaves_nothing_behind() {
+fn crash_during_tunnel_teardown_leaves_no_state() {
     for after in 0..24 {
         for in_flight in [InFlight::Lost, InFlight::Judged, InFlight::Late] {
             let mut world = dial_in(None);
@@ -209,7 +209,7 @@ fn a_crash_after_any_input_of_a_tunnels_end_leaves_nothing_behind() {
 
 /// Crashes repeatedly on a lossy network while 100 subscribers dial in.
 #[test]
-fn a_server_that_keeps_crashing_loses_no_session_that_is_up() {
+fn repeated_crashes_lose_no_established_session() {
     for seed in 1..=10 {
         let mut world = World::new(seed);
         world.impairment = Impairment {
@@ -247,6 +247,6 @@ fn a_server_that_keeps_crashing_loses_no_session_that_is_up() {
         assert!(closed <= 1, "seed {seed}: {closed} tunnels given up");
         assert_eq!(up, (10 - closed) * 10, "seed {seed}");
         assert_eq!(world.table().session_count(), up, "seed {seed}");
-        assert_eq!(world.rebirths(), 0, "seed {seed}");
+        assert_eq!(world.actor_restarts(), 0, "seed {seed}");
     }
 }

@@ -32,7 +32,7 @@ fn is_over_after(world: &mut World, duration_s: u64) -> bool {
 }
 
 #[test]
-fn the_date_holds_across_a_restart_while_table_time_stands_still() {
+fn expiry_date_survives_a_restart_and_a_stopped_table_clock() {
     let mut world = expiring(0);
     world.stop_table_time();
     world.run_for(seconds(30));
@@ -42,12 +42,12 @@ fn the_date_holds_across_a_restart_while_table_time_stands_still() {
 }
 
 #[test]
-fn a_date_does_not_lift_a_shorter_session_timeout() {
+fn expiry_date_does_not_extend_a_shorter_session_timeout() {
     assert!(is_over_after(&mut expiring(120), 25));
 }
 
 #[test]
-fn a_new_login_without_a_date_removes_the_date() {
+fn new_login_without_an_expiry_date_clears_it() {
     let mut world = expiring(0);
     world.at_client(0, 1, |client, now| client.renegotiate(now));
     assert!(!is_over_after(&mut world, 100));

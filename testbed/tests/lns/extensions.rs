@@ -4,12 +4,12 @@ use holdfast_cluster::commands::ExtensionChange;
 use holdfast_cluster::extensions::{Extension, Undecodable};
 use holdfast_cluster::records::AuditDue;
 use holdfast_protocol::SessionIds;
-use holdfast_runtime::messages::SessionOrder;
+use holdfast_runtime::messages::SessionCommand;
 use holdfast_telemetry::metrics::Counter;
 
 use crate::commit_before_reply::online;
 use crate::seconds;
-use crate::world::{InFlight, Way, World};
+use crate::world::{InFlight, ProposalDelivery, World};
 
 const UNKNOWN: u32 = 9_000;
 
@@ -42,11 +42,11 @@ fn mark_after_restart(world: &mut World) -> Option<AuditDue> {
 }
 
 #[test]
-fn a_lost_extension_change_is_repeated_and_the_next_process_reads_it() {
+fn lost_extension_change_is_retried_and_survives_a_restart() {
     let mut world = online();
-    world.way = Way::Cut;
+    world.way = ProposalDelivery::Cut;
     propose(&mut world, ExtensionChange::set(&AuditDue::new(7, 8)));
-    world.way = Way::Open;
+    world.way = ProposalDelivery::Open;
     world.run_for(seconds(2));
     assert_eq!(mark_after_restart(&mut world), Some(AuditDue::new(7, 8)));
     propose(&mut world, ExtensionChange::clear(AuditDue::TAG));
@@ -69,8 +69,8 @@ fn an_unknown_optional_extension_is_ignored_and_preserved() {
 }
 
 #[test]
-fn a_session_with_an_unknown_mandatory_extension_is_not_served_but_can_be_cleared() {
-    for order in [SessionOrder::administrative_end(), SessionOrder::Probe] {
+fn unknown_mandatory_extension_blocks_a_session_until_cleared() {
+    for order in [SessionCommand::administrative_end(), SessionCommand::Probe] {
         let (mut world, ids) = taken_over(true);
         let directory = world.lns.shared.directory.clone();
         assert_eq!(
@@ -109,7 +109,11 @@ fn a_tunnel_with_an_unknown_mandatory_extension_ends_without_a_message() {
     world.restart(InFlight::Lost);
     world.run_for(seconds(10));
     assert_eq!(
-        (world.said.len(), world.table().tunnel_count(), world.rebirths()),
+        (
+            world.said.len(),
+            world.table().tunnel_count(),
+            world.actor_restarts()
+        ),
         (said, 0, 0)
     );
 }

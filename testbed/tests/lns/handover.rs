@@ -12,9 +12,9 @@ use crate::commit_before_reply::online;
 use crate::seconds;
 use crate::world::{InFlight, World};
 
-const MOMENT: Duration = Duration::from_millis(100);
+const SHORT_WAIT: Duration = Duration::from_millis(100);
 
-fn under_way(world: &World) -> bool {
+fn has_setup_in_progress(world: &World) -> bool {
     world
         .lns
         .shared
@@ -39,80 +39,86 @@ fn is_answered(world: &World, call: u16) -> bool {
 }
 
 #[test]
-fn a_call_that_is_kept_waiting_is_answered_after_a_second_at_most() {
+fn held_call_is_answered_within_a_second() {
     let mut world = online();
     hold(&mut world, true);
     world.at_lac(0, |lac, now| lac.place_call(now, 2));
     world.run_for(Duration::from_millis(900));
     assert!(!is_answered(&world, 2));
-    assert!(!under_way(&world), "nothing has begun: the group may go");
+    assert!(
+        !has_setup_in_progress(&world),
+        "nothing has begun: the group may go"
+    );
     assert_eq!(world.table().session_count(), 2, "the call is in the table");
     world.run_until(Duration::from_millis(200), |world| is_answered(world, 2));
-    assert!(under_way(&world));
+    assert!(has_setup_in_progress(&world));
     world.run_for(seconds(5));
-    assert!(client(&world, 2).is_up() && !under_way(&world));
+    assert!(client(&world, 2).is_up() && !has_setup_in_progress(&world));
     assert_eq!(world.metrics.get(Counter::CallsHeld), 1);
 }
 
 #[test]
-fn a_call_that_is_kept_waiting_is_answered_by_the_next_owner_at_once() {
+fn held_call_is_answered_at_once_by_the_next_owner() {
     let mut world = online();
     hold(&mut world, true);
     world.at_lac(0, |lac, now| lac.place_call(now, 2));
-    world.run_for(MOMENT);
+    world.run_for(SHORT_WAIT);
     assert!(!is_answered(&world, 2));
     world.restart(InFlight::Lost);
-    world.run_for(MOMENT);
+    world.run_for(SHORT_WAIT);
     assert!(is_answered(&world, 2));
     world.run_for(seconds(5));
     assert!(client(&world, 2).is_up());
     assert_eq!((client(&world, 1).ups, client(&world, 1).downs), (1, 0));
-    assert_eq!(world.rebirths(), 0);
+    assert_eq!(world.actor_restarts(), 0);
 }
 
 #[test]
-fn what_comes_behind_a_call_that_is_kept_waiting_does_not_wait() {
+fn held_call_does_not_delay_later_messages() {
     let mut world = online();
     hold(&mut world, true);
     world.at_lac(0, |lac, now| lac.place_call(now, 2));
-    world.run_for(MOMENT);
+    world.run_for(SHORT_WAIT);
     let first = SessionId::new(1).expect("not zero");
     world.at_lac(0, |lac, now| lac.hang_up(now, first));
-    world.run_for(MOMENT);
+    world.run_for(SHORT_WAIT);
     assert_eq!(world.table().session_count(), 1, "the one that waits");
 }
 
 #[test]
-fn ppp_is_under_way_from_the_answer_of_its_call_until_it_is_open() {
+fn setup_is_in_progress_from_icrp_until_ppp_opens() {
     let mut world = World::new(1);
     world.radius_silent = true;
     world.add_lac(0x1001, 0);
     world.run_for(seconds(1));
-    assert!(!under_way(&world));
+    assert!(!has_setup_in_progress(&world));
     world.at_lac(0, |lac, now| lac.place_call(now, 1));
     world.run_until(seconds(1), |world| is_answered(world, 1));
-    assert!(under_way(&world));
+    assert!(has_setup_in_progress(&world));
     // Holding new calls does not affect a call that is already answered.
     hold(&mut world, true);
     world.run_until(seconds(10), |world| world.authentications == 1);
-    world.run_for(MOMENT);
-    assert!(under_way(&world), "the subscriber's server takes its time");
+    world.run_for(SHORT_WAIT);
+    assert!(
+        has_setup_in_progress(&world),
+        "the subscriber's server takes its time"
+    );
     world.radius_silent = false;
     world.at_client(0, 1, |client, now| client.dial(now));
     world.run_for(seconds(10));
-    assert!(client(&world, 1).is_up() && !under_way(&world));
+    assert!(client(&world, 1).is_up() && !has_setup_in_progress(&world));
 }
 
 #[test]
-fn a_link_that_is_negotiated_anew_is_under_way() {
+fn renegotiation_is_tracked_as_a_setup_in_progress() {
     let mut world = online();
-    assert!(!under_way(&world));
+    assert!(!has_setup_in_progress(&world));
     world.radius_silent = true;
     world.at_client(0, 1, |client, now| client.dial(now));
     world.run_for(seconds(2));
-    assert!(under_way(&world));
+    assert!(has_setup_in_progress(&world));
     let first = SessionId::new(1).expect("not zero");
     world.at_lac(0, |lac, now| lac.hang_up(now, first));
-    world.run_for(MOMENT);
-    assert!(!under_way(&world), "a call that is cleared is not");
+    world.run_for(SHORT_WAIT);
+    assert!(!has_setup_in_progress(&world), "a call that is cleared is not");
 }

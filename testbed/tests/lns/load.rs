@@ -13,7 +13,7 @@ use crate::world::{Impairment, World};
 const TUNNELS: u16 = 100;
 const CALLS: u16 = 100;
 
-const ROUGH: Impairment = Impairment {
+const LOSSY: Impairment = Impairment {
     loss: 5,
     duplication: 2,
     reordering: 5,
@@ -38,7 +38,7 @@ fn exhausted(world: &World, lac: usize) -> bool {
 
 fn ten_thousand_sessions(seed: u64) {
     let mut world = World::new(seed);
-    world.impairment = ROUGH;
+    world.impairment = LOSSY;
     world.send_no_echoes();
     for tunnel in 1..=TUNNELS {
         world.add_lac(0x1000 + tunnel, CALLS);
@@ -67,7 +67,7 @@ fn ten_thousand_sessions(seed: u64) {
     hang_up_all(&mut world);
     world.run_for(seconds(120));
     assert_eq!(world.table().session_count(), 0);
-    assert_eq!(world.rebirths(), 0);
+    assert_eq!(world.actor_restarts(), 0);
 
     for lac in 0..usize::from(TUNNELS) {
         world.at_lac(lac, |lac, now| {
@@ -95,14 +95,14 @@ fn hang_up_all(world: &mut World) {
 }
 
 #[test]
-fn ten_thousand_sessions_come_and_go_over_a_rough_network() {
+fn ten_thousand_sessions_open_and_close_on_a_lossy_network() {
     ten_thousand_sessions(1);
 }
 
 mod long {
     #[test]
     #[ignore = "slow: run by test --long"]
-    fn ten_thousand_sessions_come_and_go_with_another_seed() {
+    fn ten_thousand_sessions_open_and_close_with_another_seed() {
         super::ten_thousand_sessions(2);
     }
 }

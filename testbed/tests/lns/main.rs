@@ -1,4 +1,5 @@
-//! The daemon's engines from end to end, in virtual time, with LACs and subscribers behind a network that may lose, duplicate and reorder.
+//! The daemon's engines from end to end, in virtual time, with LACs and subscribers behind a network that may
+//! lose, duplicate and reorder.
 
 mod calls;
 mod closing;

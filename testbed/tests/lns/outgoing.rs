@@ -4,7 +4,7 @@ use std::path::Path;
 
 use holdfast_config::Config;
 
-use crate::calls::told;
+use crate::calls::cdn_codes;
 use crate::seconds;
 use crate::world::{Crash, InFlight, World};
 
@@ -29,7 +29,7 @@ fn online(world: &World) -> usize {
 }
 
 #[test]
-fn s_81_an_outgoing_call_comes_online_whenever_the_lns_crashes() {
+fn s_81_outgoing_call_survives_a_crash_after_any_input() {
     let mut calm = World::new(1);
     call(&mut calm, &["0800"]);
     assert_eq!(calm.lacs[0].line.connection.peer().bearer, Some(3));
@@ -64,7 +64,7 @@ fn s_81_an_outgoing_call_comes_online_whenever_the_lns_crashes() {
 }
 
 #[test]
-fn a_refusal_has_its_result_code_and_spares_the_other_calls() {
+fn refused_ocrq_gets_its_result_code_and_affects_no_other_call() {
     for (keys, result, others) in [
         ("outgoing_calls = false", 5, 0),
         ("called_numbers = ['08*']", 6, 1),
@@ -77,7 +77,7 @@ fn a_refusal_has_its_result_code_and_spares_the_other_calls() {
         let mut world = World::new(1);
         world.configure(|config| (config.lacs, config.l2tp) = (parsed.lacs, parsed.l2tp));
         call(&mut world, &["0800", "0900"]);
-        assert_eq!(told(&world, 0, 2), Some((result, Some(0))));
+        assert_eq!(cdn_codes(&world, 0, 2), Some((result, Some(0))));
         assert_eq!((online(&world), world.table().session_count()), (others, others));
     }
 }

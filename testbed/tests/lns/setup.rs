@@ -6,22 +6,22 @@ use holdfast_cluster::records::TunnelState;
 use holdfast_protocol::avp::ResultCode;
 
 use crate::seconds;
-use crate::world::{Impairment, InFlight, Way, World};
+use crate::world::{Impairment, InFlight, ProposalDelivery, World};
 
-const DEAF: Impairment = Impairment {
+const TOTAL_LOSS: Impairment = Impairment {
     loss: 100,
     duplication: 0,
     reordering: 0,
 };
 
 #[test]
-fn s_10_an_sccrq_that_waits_for_the_table_and_is_repeated_makes_one_tunnel() {
+fn s_10_sccrq_repeated_before_the_commit_creates_one_tunnel() {
     let mut world = World::new(1);
-    world.way = Way::Held;
+    world.way = ProposalDelivery::Held;
     world.add_lac(0x1001, 1);
     world.run_for(seconds(4));
     assert_eq!(world.held(), 1, "repeats propose nothing");
-    world.way = Way::Open;
+    world.way = ProposalDelivery::Open;
     world.release(1);
     world.run_for(seconds(20));
     assert_eq!(
@@ -32,11 +32,11 @@ fn s_10_an_sccrq_that_waits_for_the_table_and_is_repeated_makes_one_tunnel() {
 }
 
 #[test]
-fn s_10_an_sccrq_repeated_because_the_sccrp_was_lost_makes_one_tunnel() {
+fn s_10_sccrq_repeated_after_a_lost_sccrp_creates_one_tunnel() {
     let mut world = World::new(1);
     world.add_lac(0x1001, 1);
     // The SCCRQ is already in flight. All later datagrams are lost.
-    world.impairment = DEAF;
+    world.impairment = TOTAL_LOSS;
     world.run_for(Duration::from_millis(2500));
     assert_eq!(world.table().tunnel_count(), 1);
     world.impairment = Impairment::default();
@@ -46,7 +46,7 @@ fn s_10_an_sccrq_repeated_because_the_sccrp_was_lost_makes_one_tunnel() {
 }
 
 #[test]
-fn s_11_a_late_duplicate_of_the_sccrq_changes_nothing_and_a_second_one_nothing_of_the_old_tunnel() {
+fn s_11_late_sccrq_duplicates_leave_the_established_tunnel_intact() {
     let mut world = World::new(1);
     world.add_lac(0x1001, 1);
     world.run_for(seconds(20));
@@ -65,12 +65,12 @@ fn s_11_a_late_duplicate_of_the_sccrq_changes_nothing_and_a_second_one_nothing_o
 }
 
 #[test]
-fn s_11_a_restarted_lac_gets_a_new_tunnel_and_the_old_one_goes_without_a_word() {
+fn s_11_restarted_lac_gets_a_new_tunnel_and_the_old_one_ends_silently() {
     restarted_lac(false);
 }
 
 #[test]
-fn s_11_a_restarted_lac_whose_new_tunnel_comes_up_while_the_lns_restarts() {
+fn s_11_restarted_lac_keeps_its_new_tunnel_across_an_lns_restart() {
     restarted_lac(true);
 }
 
@@ -110,7 +110,7 @@ fn restarted_lac(crash: bool) {
         (world.table().tunnel_count(), world.table().session_count()),
         (1, 1)
     );
-    assert_eq!(world.rebirths(), 0);
+    assert_eq!(world.actor_restarts(), 0);
 }
 
 #[test]
@@ -121,7 +121,7 @@ fn s_11_an_old_tunnel_stays_until_the_new_one_is_established() {
     let old = world.tunnel();
     // Anyone can send an SCCRQ with the LAC's address; this one is never followed by an SCCCN.
     world.restart_lac(0, 0);
-    world.impairment = DEAF;
+    world.impairment = TOTAL_LOSS;
     world.run_for(seconds(15));
     assert_eq!(world.state(old), TunnelState::Established);
     assert_eq!(world.table().session_count(), 1);
@@ -141,10 +141,10 @@ fn s_12_s_13_a_lac_may_have_many_tunnels_and_two_lacs_the_same_id() {
 }
 
 #[test]
-fn s_25_a_half_open_tunnel_lives_ten_seconds() {
+fn s_25_half_open_tunnel_times_out_after_ten_seconds() {
     let mut world = World::new(1);
     world.add_lac(0x1001, 0);
-    world.impairment = DEAF;
+    world.impairment = TOTAL_LOSS;
     world.run_for(seconds(5));
     let tunnel = world.tunnel();
     assert_eq!(world.state(tunnel), TunnelState::HalfOpen);
@@ -155,10 +155,10 @@ fn s_25_a_half_open_tunnel_lives_ten_seconds() {
 }
 
 #[test]
-fn s_26_a_lac_that_gives_up_before_it_knows_our_id_ends_the_half_open_tunnel() {
+fn s_26_stopccn_with_tunnel_id_0_ends_the_half_open_tunnel() {
     let mut world = World::new(1);
     let lac = world.add_lac(0x1001, 0);
-    world.impairment = DEAF;
+    world.impairment = TOTAL_LOSS;
     world.run_for(Duration::from_millis(100));
     let tunnel = world.tunnel();
     world.impairment = Impairment::default();
@@ -170,17 +170,17 @@ fn s_26_a_lac_that_gives_up_before_it_knows_our_id_ends_the_half_open_tunnel() {
 }
 
 #[test]
-fn a_tunnel_that_is_committed_without_a_verdict_completes_or_times_out() {
+fn tunnel_whose_commit_result_is_lost_completes_or_times_out() {
     for (is_lac_gone, expected) in [(false, (1, 1)), (true, (0, 0))] {
         let mut world = World::new(1);
-        world.way = Way::Held;
+        world.way = ProposalDelivery::Held;
         world.add_lac(0x1001, 1);
         world.run_for(seconds(4));
         world.forget_held();
         if is_lac_gone {
-            world.impairment = DEAF;
+            world.impairment = TOTAL_LOSS;
         }
-        world.way = Way::Open;
+        world.way = ProposalDelivery::Open;
         world.release(1);
         assert_eq!(world.table().tunnel_count(), 1);
         world.run_for(seconds(180));

@@ -6,7 +6,7 @@ use holdfast_protocol::{SessionId, Speeds};
 
 use crate::commit_before_reply::online;
 use crate::seconds;
-use crate::world::{Crash, InFlight, Way, World};
+use crate::world::{Crash, InFlight, ProposalDelivery, World};
 
 const CALL: SessionId = SessionId::new(1).expect("not zero");
 
@@ -50,7 +50,7 @@ fn an_update_survives_a_crash_after_any_input() {
 #[test]
 fn an_update_and_the_sessions_own_changes_do_not_undo_each_other() {
     let mut world = World::new(1);
-    world.way = Way::Held;
+    world.way = ProposalDelivery::Held;
     world.add_lac(0x1001, 1);
     let mut speed = 1_000_000;
     // Send one update before each commit, so that an update follows every change of the login.
@@ -64,7 +64,7 @@ fn an_update_and_the_sessions_own_changes_do_not_undo_each_other() {
         world.release(usize::MAX);
         assert!(speed < 1_000_100, "the login does not complete");
     }
-    world.way = Way::Open;
+    world.way = ProposalDelivery::Open;
     world.run_for(seconds(5));
     assert_eq!(stored(&world), (speed, 100_000_000, true));
 
@@ -76,5 +76,5 @@ fn an_update_and_the_sessions_own_changes_do_not_undo_each_other() {
         "the session has closed and opened its row"
     );
     assert_eq!(stored(&world), (speed, 100_000_000, true));
-    assert_eq!(world.rebirths(), 0);
+    assert_eq!(world.actor_restarts(), 0);
 }

@@ -4,24 +4,24 @@ use std::time::Duration;
 
 use holdfast_cluster::Refusal;
 use holdfast_cluster::records::{AccountingKind, Prefix};
-use holdfast_lns::address_reuse::Inherited;
+use holdfast_lns::address_reuse::ReusedNetwork;
 use holdfast_lns::entropy::Entropy;
 use holdfast_lns::session::Grant;
 use holdfast_protocol::SessionId;
 
 use crate::commit_before_reply::online;
 use crate::seconds;
-use crate::world::{CARELESS_FROM, World};
+use crate::world::{FIRST_BAD_CALL, World};
 
 const GOOD: u16 = 12;
 const STEP: Duration = Duration::from_millis(150);
 
 /// A subscriber's counts of received LCP Configure-Requests, link ups and link downs.
-type Seen = (u32, u32, u32);
+type LinkCounts = (u32, u32, u32);
 
 /// Dials the good subscribers one after another. If `is_careless`, subscribers with bad RADIUS records dial
 /// in between.
-fn dial_in(seed: u64, is_careless: bool) -> (Vec<Seen>, World) {
+fn dial_in(seed: u64, is_careless: bool) -> (Vec<LinkCounts>, World) {
     let mut world = World::new(seed);
     let mut whims = Entropy::new(seed);
     world.is_careless = is_careless;
@@ -32,7 +32,7 @@ fn dial_in(seed: u64, is_careless: bool) -> (Vec<Seen>, World) {
             world.at_lac(0, |lac, now| lac.place_call(now, step + 1));
         }
         if is_careless {
-            disturb(&mut world, CARELESS_FROM + step, &mut whims);
+            disturb(&mut world, FIRST_BAD_CALL + step, &mut whims);
         }
         world.run_for(STEP);
     }
@@ -47,8 +47,8 @@ fn dial_in(seed: u64, is_careless: bool) -> (Vec<Seen>, World) {
 /// Dials one more subscriber with a bad record, and has one such subscriber perform a random action.
 fn disturb(world: &mut World, call: u16, whims: &mut Entropy) {
     world.at_lac(0, |lac, now| lac.place_call(now, call));
-    let of_them = u64::from(call - CARELESS_FROM) + 1;
-    let one = CARELESS_FROM + (whims.next_u64() % of_them) as u16;
+    let of_them = u64::from(call - FIRST_BAD_CALL) + 1;
+    let one = FIRST_BAD_CALL + (whims.next_u64() % of_them) as u16;
     match whims.next_u64() % 5 {
         0 => world.at_client(0, one, |client, now| client.hang_up(now)),
         1 => world.at_client(0, one, |client, now| client.dial(now)),
@@ -67,7 +67,7 @@ fn id(call: u16) -> SessionId {
 }
 
 #[test]
-fn whatever_some_are_given_and_do_the_others_negotiate_as_often_as_without_them() {
+fn bad_subscribers_cause_no_renegotiation_for_others() {
     let mut refused = 0;
     for seed in 1..=20 {
         let (alone, _) = dial_in(seed, false);
@@ -77,7 +77,7 @@ fn whatever_some_are_given_and_do_the_others_negotiate_as_often_as_without_them(
         );
         let (among_others, world) = dial_in(seed, true);
         assert_eq!(among_others, alone, "seed {seed}");
-        assert_eq!(world.rebirths(), 0, "seed {seed}");
+        assert_eq!(world.actor_restarts(), 0, "seed {seed}");
         refused += world.refused.len();
     }
     assert!(refused > 100, "the table had to refuse {refused} times");
@@ -92,7 +92,7 @@ const fn user(call: u16) -> u32 {
 const FIRST: [u8; 4] = [10, 16, 1, 1];
 
 /// Hangs up the first subscriber, and then dials a second one whose `record` assigns the same address.
-fn successor(record: fn(&mut Grant)) -> World {
+fn reassign_address(record: fn(&mut Grant)) -> World {
     let mut world = online();
     assert_eq!(world.lacs[0].first().client.address().octets(), FIRST);
     world.at_lac(0, |lac, now| lac.hang_up(now, id(1)));
@@ -104,10 +104,10 @@ fn successor(record: fn(&mut Grant)) -> World {
 }
 
 #[test]
-fn an_address_goes_from_one_user_to_the_next_at_once_where_all_know_that_it_is_free() {
-    let world = successor(|grant| {
+fn inherited_address_passes_to_the_next_user_without_hold_down() {
+    let world = reassign_address(|grant| {
         grant.address = Some(FIRST.into());
-        grant.inherits = vec![Inherited {
+        grant.inherits = vec![ReusedNetwork {
             network: Prefix::host(std::net::Ipv4Addr::from(FIRST).into()),
             from: user(1).to_string().into_bytes(),
         }];
@@ -136,16 +136,16 @@ fn an_address_goes_from_one_user_to_the_next_at_once_where_all_know_that_it_is_f
 }
 
 #[test]
-fn an_address_that_rests_is_refused_by_name() {
-    let world = successor(|grant| grant.address = Some(FIRST.into()));
+fn address_in_hold_down_is_refused_and_the_user_is_reported() {
+    let world = reassign_address(|grant| grant.address = Some(FIRST.into()));
     let (name, refusal) = world.refused.first().expect("for 30 s");
     assert_eq!(name, user(2).to_string().as_bytes());
     assert!(matches!(refusal, Refusal::Address { .. }), "{refusal:?}");
-    assert_eq!(world.rebirths(), 0);
+    assert_eq!(world.actor_restarts(), 0);
 }
 
 #[test]
-fn a_link_prefix_out_of_the_delegated_one_is_no_conflict() {
+fn link_prefix_inside_the_delegated_prefix_is_not_a_conflict() {
     let mut world = World::new(1);
     world.records.insert(user(1), |grant| {
         grant.link_prefix = Some("2001:db8:5:1::/64".parse().expect("a prefix"));
@@ -159,7 +159,7 @@ fn a_link_prefix_out_of_the_delegated_one_is_no_conflict() {
 
 /// Each renegotiation costs two table changes and one Access-Request.
 #[test]
-fn who_negotiates_anew_without_end_is_slowed_down_by_himself() {
+fn endless_renegotiation_is_throttled() {
     let mut world = online();
     let before = (world.proposed, world.authentications);
     for _ in 0..2_000 {

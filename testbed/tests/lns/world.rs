@@ -36,7 +36,7 @@ use holdfast_runtime::table::thread::handle::Request;
 use holdfast_telemetry::metrics::{Counter, Metrics};
 use holdfast_testbed::sim::runtime::Runtime;
 
-pub use bad_radius_records::CARELESS_FROM;
+pub use bad_radius_records::FIRST_BAD_CALL;
 
 const CONFIGURATION: &str = r#"
     [node]
@@ -52,9 +52,9 @@ const CONFIGURATION: &str = r#"
 /// Interval between ticks of the table. Tunnel and session timers fire at their exact deadlines.
 const TICK: Duration = Duration::from_millis(100);
 /// Time from a proposal to its result.
-const COMMIT: Duration = Duration::from_millis(3);
+const COMMIT_LATENCY: Duration = Duration::from_millis(3);
 /// One-way network delay.
-const TRIP: Duration = Duration::from_millis(5);
+const NETWORK_DELAY: Duration = Duration::from_millis(5);
 
 /// Network fault rates in percent, for both directions.
 #[derive(Clone, Copy, Default)]
@@ -66,7 +66,7 @@ pub struct Impairment {
 
 /// How the fixture delivers proposals to the table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Way {
+pub enum ProposalDelivery {
     /// Proposals are applied, and their results are returned.
     Open,
     /// Proposals are queued until the test releases them.
@@ -122,7 +122,7 @@ pub struct World {
     /// The sum over all processes.
     pub metrics: Arc<Metrics>,
     pub lacs: Vec<Lac>,
-    pub way: Way,
+    pub way: ProposalDelivery,
     pub crash: Option<Crash>,
     pub impairment: Impairment,
     /// Whether the LACs require sequenced data messages.
@@ -166,7 +166,7 @@ impl World {
             lns: process::open(now, &disk, &config, &metrics, seed),
             metrics,
             lacs: Vec::new(),
-            way: Way::Open,
+            way: ProposalDelivery::Open,
             crash: None,
             impairment: Impairment::default(),
             sequencing: false,
@@ -221,7 +221,7 @@ impl World {
     }
 
     /// How often a tunnel was restored because the table had rejected its change, or because it had panicked.
-    pub fn rebirths(&self) -> u64 {
+    pub fn actor_restarts(&self) -> u64 {
         let counters = [
             Counter::TunnelRebirths,
             Counter::TunnelActorRestarts,
@@ -241,7 +241,7 @@ impl World {
         self.lacs
             .push(Lac::new(self.now, address, tunnel, calls, settings));
         self.lacs[lac].line.sequencing = self.sequencing;
-        self.settle_lac(lac);
+        self.flush_lac(lac);
         lac
     }
 
@@ -258,7 +258,7 @@ impl World {
     fn push_lac(&mut self, address: SocketAddr, tunnel: u16) -> usize {
         self.lacs
             .push(Lac::new(self.now, address, tunnel, 0, Settings::default()));
-        self.settle_lac(self.lacs.len() - 1);
+        self.flush_lac(self.lacs.len() - 1);
         self.lacs.len() - 1
     }
 
@@ -283,13 +283,13 @@ impl World {
             calls,
             Settings::default(),
         );
-        self.settle_lac(lac);
+        self.flush_lac(lac);
     }
 
     /// Runs `act` on a LAC and sends the resulting messages.
     pub fn at_lac(&mut self, lac: usize, act: impl FnOnce(&mut Lac, Duration)) {
         act(&mut self.lacs[lac], self.now);
-        self.settle_lac(lac);
+        self.flush_lac(lac);
     }
 
     /// Runs `act` on a subscriber's PPP client and sends the resulting frames.
@@ -301,12 +301,12 @@ impl World {
     ) {
         let session = SessionId::new(session).expect("not zero");
         act(&mut self.lacs[lac].call(session).client, self.now);
-        self.settle_client(lac, session);
+        self.flush_client(lac, session);
     }
 
     /// Sends a raw datagram from the LAC's address, bypassing its control connection.
     pub fn inject(&mut self, lac: usize, datagram: Vec<u8>) {
-        self.schedule(TRIP, Arrival::Lns { lac, datagram });
+        self.schedule(NETWORK_DELAY, Arrival::Lns { lac, datagram });
     }
 
     /// Sends an exact copy of the LAC's SCCRQ.
@@ -338,13 +338,13 @@ impl World {
     }
 
     /// Returns the number of control messages that the LNS has sent.
-    pub fn control_said(&self) -> usize {
+    pub fn control_messages_sent(&self) -> usize {
         let control = |octets: &&Vec<u8>| matches!(header::decode(octets), Ok(Packet::Control(_)));
         self.said.iter().filter(control).count()
     }
 
     /// Gives the tunnel's row a new generation, as if another actor had reclaimed it.
-    pub fn usurp(&mut self, tunnel: TunnelId) {
+    pub fn reclaim_by_other_actor(&mut self, tunnel: TunnelId) {
         let life = self
             .lns
             .shared
@@ -370,14 +370,14 @@ impl World {
     pub fn at_tunnel(&mut self, tunnel: TunnelId, act: impl FnOnce(&mut Tunnel, Now)) {
         self.lns.at_tunnel(tunnel, |engine| engine.run(act));
         self.input_done();
-        self.settle();
+        self.run_until_idle();
     }
 
     /// Calls the state machine of a session.
     pub fn at_session(&mut self, tunnel: TunnelId, session: SessionId, act: impl FnOnce(&mut Session, Now)) {
         self.lns.at_session((tunnel, session), |engine| engine.run(act));
         self.input_done();
-        self.settle();
+        self.run_until_idle();
     }
 
     /// The only tunnel of the LNS.
@@ -423,7 +423,7 @@ impl World {
         } else if let Some(timer) = self.timers.pop_due(self.now) {
             self.on_timer(timer);
         }
-        self.settle();
+        self.run_until_idle();
         true
     }
 
@@ -498,14 +498,14 @@ impl World {
             return;
         }
         if twice {
-            self.schedule(TRIP * 3, arrival());
+            self.schedule(NETWORK_DELAY * 3, arrival());
         }
-        self.schedule(if late { TRIP * 2 } else { TRIP }, arrival());
+        self.schedule(if late { NETWORK_DELAY * 2 } else { NETWORK_DELAY }, arrival());
     }
 
-    fn settle_lac(&mut self, lac: usize) {
+    fn flush_lac(&mut self, lac: usize) {
         let now = self.now;
-        let started = self.lacs[lac].settle(now);
+        let started = self.lacs[lac].process_events(now);
         while let Some(datagram) = self.lacs[lac].line.connection.poll_transmit(now) {
             self.send(|| Arrival::Lns {
                 lac,
@@ -515,11 +515,11 @@ impl World {
         self.timers
             .set(Timer::Lac(lac), self.lacs[lac].line.connection.poll_timeout());
         for session in started {
-            self.settle_client(lac, session);
+            self.flush_client(lac, session);
         }
     }
 
-    fn settle_client(&mut self, lac: usize, session: SessionId) {
+    fn flush_client(&mut self, lac: usize, session: SessionId) {
         let tunnel = self.lacs[lac].line.connection.peer().tunnel;
         let call = self.lacs[lac].call(session);
         let frames = std::mem::take(&mut call.client.out);

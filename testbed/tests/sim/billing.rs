@@ -21,7 +21,7 @@ fn bytes_that_are_billed_twice_are_found() {
 }
 
 #[test]
-fn a_record_below_that_of_the_former_owner_is_found() {
+fn counters_that_decrease_after_a_failover_are_found() {
     assert_found(Bug::BilledNotShared, "bills", "after a record with");
 }
 

@@ -1,9 +1,9 @@
 //! Runs with long losses of the quorum.
 
 use holdfast_telemetry::metrics::Counter;
-use holdfast_testbed::sim::{Bug, Run, Setup, run};
+use holdfast_testbed::sim::{Bug, RunResult, Setup, run};
 
-fn run_outages(seed: u64, bug: Option<Bug>) -> Run {
+fn run_outages(seed: u64, bug: Option<Bug>) -> RunResult {
     run(&Setup::of_seed(seed, None, 3, bug).with_outages())
 }
 
@@ -24,7 +24,7 @@ fn tunnels_survive_and_are_resynchronized() {
 }
 
 #[test]
-fn a_survivor_that_missed_a_takeover_keeps_the_tunnel_of_a_strict_lac() {
+fn survivor_that_missed_a_failover_keeps_a_strict_lac_connected() {
     let failure = run_outages(319, None).failure;
     assert!(failure.is_none(), "{failure:?}");
 }

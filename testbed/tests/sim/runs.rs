@@ -9,7 +9,7 @@ use holdfast_testbed::sim::*;
 /// Virtual minutes with faults. Enough for each planted bug to show within its number of seeds.
 const MINUTES: u64 = 3;
 
-fn run_seed(seed: u64, bug: Option<Bug>) -> Run {
+fn run_seed(seed: u64, bug: Option<Bug>) -> RunResult {
     run(&Setup::of_seed(seed, None, MINUTES, bug))
 }
 
@@ -23,15 +23,15 @@ fn found_by(bug: Bug, seeds: u64) -> &'static str {
 }
 
 #[test]
-fn a_seed_repeats_itself_to_the_last_octet() {
+fn same_seed_produces_identical_traffic() {
     let [first, second, other] = [1, 1, 2].map(|seed| run(&Setup::of_seed(seed, None, 1, None)));
     assert_eq!((first.steps, first.digest), (second.steps, second.digest));
     assert_ne!(first.digest, other.digest);
 }
 
 #[test]
-fn nothing_is_found_in_what_is_right() {
-    let runs: Vec<Run> = (1..=5).map(|seed| run_seed(seed, None)).collect();
+fn runs_without_planted_bugs_violate_no_invariant() {
+    let runs: Vec<RunResult> = (1..=5).map(|seed| run_seed(seed, None)).collect();
     for run in &runs {
         assert!(run.failure.is_none(), "seed {}: {:?}", run.seed, run.failure);
     }
@@ -58,7 +58,7 @@ fn nothing_is_found_in_what_is_right() {
 /// Regression seeds: an isolated node got a new lease before its session actors were notified that their
 /// group had moved.
 #[test]
-fn what_was_found_once_is_not_found_again() {
+fn renewed_lease_does_not_revive_sessions_of_moved_groups() {
     for seed in [25_132, 41_422] {
         let run = run(&Setup {
             wayward: false,
@@ -70,7 +70,7 @@ fn what_was_found_once_is_not_found_again() {
 
 /// Regression seeds: the node started while a router was down, and was the first to get its routes back.
 #[test]
-fn who_begins_without_a_way_is_not_given_everything() {
+fn node_started_without_routes_does_not_get_all_groups() {
     for seed in [16, 44] {
         let run = run_seed(seed, None);
         assert!(run.failure.is_none(), "{:?}", run.failure);
@@ -79,21 +79,21 @@ fn who_begins_without_a_way_is_not_given_everything() {
 
 /// Regression seed: a node that started without a core route may get groups as soon as it has one.
 #[test]
-fn who_has_never_known_a_core_does_not_miss_it() {
+fn node_that_never_had_a_core_route_is_not_degraded() {
     let run = run_seed(446_352_972_896, None);
     assert!(run.failure.is_none(), "{:?}", run.failure);
 }
 
 /// Regression seed: three consecutive LCP echoes were each lost to a different fault.
 #[test]
-fn a_line_that_its_far_end_gives_up_is_dialled_anew() {
+fn site_is_redialled_after_the_remote_echo_timeout() {
     let run = run_seed(420_038_323_557, None);
     assert!(run.failure.is_none(), "{:?}", run.failure);
 }
 
 /// With so short a log, a node that falls behind gets a snapshot before it loses its groups.
 #[test]
-fn a_snapshot_gives_the_tunnels_of_a_running_owner_a_new_life() {
+fn snapshot_gives_a_running_owners_tunnels_a_new_generation() {
     let failure = |bug, seed| {
         let setup = Setup {
             bug,
@@ -113,7 +113,7 @@ fn a_snapshot_gives_the_tunnels_of_a_running_owner_a_new_life() {
 
 /// Runs three nodes with only this fault, until just before it ends. A new LAC dials meanwhile, and no
 /// session may be lost. Returns the world, and whether all of the new LAC's calls came up.
-fn endure(sickness: Sickness, lasts: Duration) -> (World, bool) {
+fn run_with_timing_fault(sickness: TimingFault, lasts: Duration) -> (World, bool) {
     let mut calm = Setup::of_seed(1, Some(3), 0, None);
     calm.reclaims = true;
     let mut world = World::new(Setup {
@@ -122,11 +122,11 @@ fn endure(sickness: Sickness, lasts: Duration) -> (World, bool) {
         meddled: false,
         tight: false,
         pool: vec!["100.64.0.0/20".parse().expect("a prefix")],
-        inside: Weather {
+        inside: NetworkConditions {
             loss: 0,
             ..calm.inside
         },
-        outside: Weather {
+        outside: NetworkConditions {
             loss: 0,
             ..calm.outside
         },
@@ -134,13 +134,13 @@ fn endure(sickness: Sickness, lasts: Duration) -> (World, bool) {
     });
     let start = Duration::from_secs(20);
     while world.step(start).is_some() {}
-    world.sicken(sickness, lasts);
+    world.inject_timing_fault(sickness, lasts);
     let lac = world.add_lac();
     let mut online = std::collections::BTreeSet::new();
     while let Some(facts) = world.step(start + lasts - Duration::from_millis(1)) {
         for fact in facts {
             match fact {
-                Fact::ClientDown { loss, .. } => assert_eq!(loss, Loss::Wanted),
+                Fact::ClientDown { loss, .. } => assert_eq!(loss, LossReason::Wanted),
                 Fact::ClientUp { lac: of, serial, .. } if of == lac => drop(online.insert(serial)),
                 _ => {}
             }
@@ -158,24 +158,26 @@ fn owners(world: &World) -> usize {
 
 #[test]
 fn a_throttled_node_gives_up_its_groups_unless_all_are_throttled() {
-    let cycle = Cycle {
+    let cycle = ThrottleCycle {
         stopped: Duration::from_millis(180),
         running: Duration::from_millis(30),
     };
     for (nodes, expected) in [(vec![2], 2), (vec![1, 2, 3], 3)] {
-        let (world, has_calls) = endure(Sickness::Throttled { nodes, cycle }, Duration::from_secs(60));
+        let (world, has_calls) =
+            run_with_timing_fault(TimingFault::Throttled { nodes, cycle }, Duration::from_secs(60));
         assert_eq!((owners(&world), has_calls), (expected, true));
     }
 }
 
 #[test]
 fn a_recovered_node_takes_its_groups_back() {
-    let cycle = Cycle {
+    let cycle = ThrottleCycle {
         stopped: Duration::from_millis(180),
         running: Duration::from_millis(30),
     };
     let nodes = vec![2];
-    let (mut world, _) = endure(Sickness::Throttled { nodes, cycle }, Duration::from_secs(30));
+    let (mut world, _) =
+        run_with_timing_fault(TimingFault::Throttled { nodes, cycle }, Duration::from_secs(30));
     assert_eq!(owners(&world), 2);
     while world.step(Duration::from_secs(180)).is_some() {}
     assert_eq!(owners(&world), 3);
@@ -184,7 +186,8 @@ fn a_recovered_node_takes_its_groups_back() {
 #[test]
 fn members_150_ms_apart_set_up_calls() {
     let round_trip = Duration::from_millis(150);
-    let (world, has_calls) = endure(Sickness::FarApart { round_trip }, Duration::from_secs(60));
+    let (world, has_calls) =
+        run_with_timing_fault(TimingFault::FarApart { round_trip }, Duration::from_secs(60));
     let timers = world.furthest_table().expect("a node runs").timers();
     assert_eq!(
         (owners(&world), has_calls, timers.timeout().as_millis()),
@@ -194,14 +197,14 @@ fn members_150_ms_apart_set_up_calls() {
 
 #[test]
 fn all_nodes_stay_announced_while_their_disks_stall() {
-    let (world, has_calls) = endure(Sickness::StalledDisks, Duration::from_secs(15));
+    let (world, has_calls) = run_with_timing_fault(TimingFault::StalledDisks, Duration::from_secs(15));
     assert_eq!((world.announcing(), has_calls), (vec![1, 2, 3], false));
 }
 
 /// All nodes allocate from the same slice and all subscribers dial at once, so the table rejects many
 /// addresses. Only the rejected sessions may restart LCP.
 #[test]
-fn a_refused_address_costs_its_session_alone() {
+fn rejected_address_affects_only_its_own_session() {
     let mut refusals = 0;
     for seed in 1..=10 {
         let mut world = World::new(Setup {
@@ -211,7 +214,7 @@ fn a_refused_address_costs_its_session_alone() {
             subscribers: 10,
             ..Setup::of_seed(seed, Some(3), 0, None)
         });
-        world.calm_down();
+        world.end_faults();
         let mut sessions: BTreeMap<_, (u32, u32)> = BTreeMap::new();
         while let Some(facts) = world.step(Duration::from_secs(30)) {
             for fact in facts {
@@ -259,12 +262,12 @@ fn an_unchecked_revision_is_found_in_one_seed() {
 }
 
 #[test]
-fn leaving_open_without_a_word_is_found_in_one_seed() {
+fn uncommitted_link_down_is_found_in_one_seed() {
     assert_eq!(found_by(Bug::LeavingOpenNotCommitted, 1), "negotiated");
 }
 
 #[test]
-fn forgetting_what_was_not_acknowledged_is_found_in_two_seeds() {
+fn losing_unacknowledged_messages_is_found_in_two_seeds() {
     found_by(Bug::UnacknowledgedForgotten, 2);
 }
 
@@ -275,7 +278,7 @@ fn a_shared_trunk_is_found_in_ten_seeds() {
 
 /// The invariant allows a gap of one second.
 #[test]
-fn a_pulled_trunk_alone_costs_a_pseudowire_less_than_a_second() {
+fn unplugged_trunk_interrupts_a_pseudowire_for_under_a_second() {
     let run = run(&Setup {
         pseudowires: 2,
         fault_every: Duration::from_secs(100_000),
@@ -302,7 +305,7 @@ fn a_block_that_is_leased_twice_is_found_in_three_seeds() {
 }
 
 #[test]
-fn accounting_that_is_settled_unseen_is_found_in_one_seed() {
+fn removing_undelivered_accounting_is_found_in_one_seed() {
     assert_eq!(found_by(Bug::AccountingSettledUnseen, 1), "accounting");
 }
 
@@ -317,17 +320,17 @@ fn an_accept_that_is_used_again_is_found_in_five_seeds() {
 }
 
 #[test]
-fn counters_that_a_process_does_not_read_are_found_in_one_seed() {
+fn counters_lost_at_restart_are_found_in_one_seed() {
     assert_eq!(found_by(Bug::CountersForgotten, 1), "counters");
 }
 
 #[test]
-fn a_lost_way_that_a_node_conceals_is_found_in_five_seeds() {
+fn unreported_route_loss_is_found_in_five_seeds() {
     assert_eq!(found_by(Bug::LostWayUnsaid, 5), "ways");
 }
 
 #[test]
-fn a_doubt_that_a_node_conceals_is_found_in_five_seeds() {
+fn unreported_uncertain_reachability_is_found_in_five_seeds() {
     assert_eq!(found_by(Bug::DoubtUnsaid, 5), "ways");
 }
 
@@ -336,12 +339,12 @@ mod long {
 
     #[test]
     #[ignore = "slow: run by test --long"]
-    fn members_come_and_go() {
+    fn membership_changes_violate_no_invariant() {
         let setup = |seed| Setup {
             reconfigured: true,
             ..Setup::of_seed(seed, None, MINUTES, None)
         };
-        let runs: Vec<Run> = (1..=5).map(|seed| run(&setup(seed))).collect();
+        let runs: Vec<RunResult> = (1..=5).map(|seed| run(&setup(seed))).collect();
         let failed = runs.iter().find_map(|run| run.failure.as_ref());
         assert!(failed.is_none(), "{failed:?}");
         let orders: u64 = runs.iter().map(|run| run.orders).sum();
@@ -356,13 +359,13 @@ mod long {
 
     #[test]
     #[ignore = "slow: run by test --long"]
-    fn a_stale_owner_that_speaks_is_found_in_twenty_seeds() {
+    fn stale_owner_that_sends_is_found_in_twenty_seeds() {
         found_by(Bug::StaleOwnerSpeaks, 20);
     }
 
     #[test]
     #[ignore = "slow: run by test --long"]
-    fn a_half_dead_node_that_announces_itself_is_found_in_five_seeds() {
+    fn degraded_node_that_announces_routes_is_found_in_five_seeds() {
         assert_eq!(found_by(Bug::AnnouncedRegardless, 5), "ways");
     }
 
@@ -387,7 +390,7 @@ mod long {
 
     #[test]
     #[ignore = "slow: run by test --long"]
-    fn an_order_that_never_reaches_the_owner_is_found_in_one_seed() {
+    fn coa_not_forwarded_to_the_owner_is_found_in_one_seed() {
         assert_eq!(found_by(Bug::OrderNotForwarded, 1), "orders");
     }
 
@@ -400,7 +403,7 @@ mod long {
     /// This bug shows only if a process restarts before the other nodes detect its failure.
     #[test]
     #[ignore = "slow: run by test --long"]
-    fn an_incarnation_that_is_kept_is_found_in_ten_hasty_seeds() {
+    fn reused_incarnation_is_found_in_ten_seeds_with_short_crashes() {
         let hasty = |seed| Setup {
             hasty: true,
             ..Setup::of_seed(seed, None, MINUTES, Some(Bug::IncarnationKept))
@@ -412,25 +415,25 @@ mod long {
     /// The subscriber's address is refused together with the prefix, so the subscriber never comes online.
     #[test]
     #[ignore = "slow: run by test --long"]
-    fn a_prefix_of_another_subscriber_is_found_in_three_seeds() {
+    fn unchecked_prefix_conflict_is_found_in_three_seeds() {
         assert_eq!(found_by(Bug::PrefixConflictUnchecked, 3), "service");
     }
 
     #[test]
     #[ignore = "slow: run by test --long"]
-    fn a_lac_that_is_never_asked_is_found_in_fifty_seeds() {
+    fn missing_keepalives_are_found_in_fifty_seeds() {
         assert_eq!(found_by(Bug::NeverAsks, 50), "half-dead");
     }
 
     #[test]
     #[ignore = "slow: run by test --long"]
-    fn what_is_relayed_twice_is_found_in_forty_seeds() {
+    fn message_relayed_twice_is_found_in_forty_seeds() {
         assert_eq!(found_by(Bug::RelayedTwice, 40), "relayed");
     }
 
     #[test]
     #[ignore = "slow: run by test --long"]
-    fn a_stale_session_that_keeps_its_subscriber_out_is_found_in_forty_seeds() {
+    fn stale_session_that_blocks_a_redial_is_found_in_forty_seeds() {
         assert_eq!(found_by(Bug::RedialNotSettled, 40), "redial");
     }
 

@@ -66,7 +66,7 @@ fn tunnel(text: &mut String, row: &TunnelRow) {
         "state": (restored.state, row.initiator(), restored.ns, restored.nr),
         "peer": (rows::peer(row), String::from_utf8_lossy(&restored.peer.host_name), row.peer_tunnel_id),
         "window": restored.peer.receive_window,
-        "request": (!row.dialled).then(|| sccrq_duplicates::Known::of_row(restored.local, row)),
+        "request": (!row.dialled).then(|| sccrq_duplicates::PeerKeyHolder::of_row(restored.local, row)),
         "endpoint": tunnel::dialled_endpoint(row).map(|endpoint| endpoint.to_string()),
         "ipsec": ipsec::mode(row),
         "control": v3::control(row),
@@ -88,7 +88,7 @@ fn session(text: &mut String, row: &SessionRow) {
         "line rates": Vec::from_iter(LineRate::of(row).into_iter().filter(LineRate::is_set)),
         "limit up": limits.up,
         "limit down": limits.down,
-        "dns": rows::name_servers(row),
+        "dns": rows::dns_servers(row),
     );
 }
 

@@ -84,12 +84,12 @@ fn rewritten_tunnel(stored: &TunnelRow) -> TunnelRow {
         ..stored.clone()
     };
     row.set_control(stored.control());
-    ipsec::note_mode(&mut row, ipsec::mode(stored));
+    ipsec::store_mode(&mut row, ipsec::mode(stored));
     if let Some(hash) = stored.request_hash() {
         row.set_request_hash(hash);
     }
     if let Some(endpoint) = stored.dialled_endpoint().and(tunnel::dialled_endpoint(stored)) {
-        tunnel::note_endpoint(&mut row, &endpoint);
+        tunnel::store_dialled_endpoint(&mut row, &endpoint);
     }
     row
 }
@@ -115,7 +115,7 @@ fn rewritten_session(stored: &SessionRow) -> SessionRow {
     let opened = before.opened().expect("the session has been open");
     if let Some(cause) = terminating::cause(stored) {
         ppp.set_network_protocols(before.network_protocols().cloned());
-        terminating::leave_open(&mut row, Some(cause));
+        terminating::mark_not_open(&mut row, Some(cause));
     } else if stored.is_ethernet() {
         ppp.open_as_ethernet(opened);
     } else if stored.onward.is_some() {

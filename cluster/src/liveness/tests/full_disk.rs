@@ -6,7 +6,7 @@ use super::*;
 
 /// Runs a probe round every 20 ms with node 1 as leader, while node `full` reports a full disk. Returns the
 /// reassignments as (old owner, candidates).
-fn rounds_with_full(liveness: &mut Liveness, from: u64, to: u64, full: u64) -> Vec<(u64, Vec<u64>)> {
+fn run_rounds_with_full_disk(liveness: &mut Liveness, from: u64, to: u64, full: u64) -> Vec<(u64, Vec<u64>)> {
     let mut due = Vec::new();
     for time in (from..to).step_by(20) {
         liveness.handle_timeout(at(time));
@@ -17,9 +17,9 @@ fn rounds_with_full(liveness: &mut Liveness, from: u64, to: u64, full: u64) -> V
             };
             answer.standing = Some(Standing {
                 full: node == full,
-                ..standing(1)
+                ..status_with_leader(1)
             });
-            give(liveness, at(time), node, Body::Ack(answer));
+            deliver_message(liveness, at(time), node, Body::Ack(answer));
         }
         drain(liveness);
         let reassigned = liveness.reassign(at(time), &groups(), &BTreeSet::new());
@@ -33,27 +33,27 @@ fn rounds_with_full(liveness: &mut Liveness, from: u64, to: u64, full: u64) -> V
 }
 
 #[test]
-fn whose_disk_is_full_loses_its_groups_to_those_who_have_space() {
+fn groups_move_from_full_disks_to_nodes_with_space() {
     let mut liveness = one_of_three(1);
-    assert_eq!(rounds_with_full(&mut liveness, 0, 1_000, 0), []);
+    assert_eq!(run_rounds_with_full_disk(&mut liveness, 0, 1_000, 0), []);
     assert_eq!(
-        rounds_with_full(&mut liveness, 1_000, 1_500, 3),
+        run_rounds_with_full_disk(&mut liveness, 1_000, 1_500, 3),
         [(3, vec![1, 2])]
     );
     assert_eq!(liveness.full(), NodeId::each([3]));
     let mut liveness = one_of_three(1);
-    rounds_with_full(&mut liveness, 0, 1_000, 0);
+    run_rounds_with_full_disk(&mut liveness, 0, 1_000, 0);
     liveness.set_full(true);
     assert_eq!(
-        rounds_with_full(&mut liveness, 1_000, 1_500, 3),
+        run_rounds_with_full_disk(&mut liveness, 1_000, 1_500, 3),
         [(1, vec![2]), (3, vec![2])]
     );
 }
 
 #[test]
-fn a_leader_whose_disk_is_full_passes_the_lead_on_once_it_owns_nothing() {
+fn leader_with_full_disk_steps_down_after_its_groups_moved() {
     let mut liveness = one_of_three(1);
-    rounds_with_full(&mut liveness, 0, 1_000, 2);
+    run_rounds_with_full_disk(&mut liveness, 0, 1_000, 2);
     let pass = |liveness: &mut Liveness, now: u64, groups: &[Ownership]| {
         liveness.pass_lead_to(at(now), groups, &[NodeId::new(2), NodeId::new(3)])
     };
@@ -67,7 +67,7 @@ fn a_leader_whose_disk_is_full_passes_the_lead_on_once_it_owns_nothing() {
         "node 2 is full as well"
     );
     assert_eq!(pass(&mut liveness, 1_120, moved), None, "under way");
-    rounds_with_full(&mut liveness, 1_000, 3_000, 2);
+    run_rounds_with_full_disk(&mut liveness, 1_000, 3_000, 2);
     assert_eq!(
         pass(&mut liveness, 3_000, &groups()),
         Some(NodeId::new(3)),

@@ -7,7 +7,7 @@ use crate::ids::NodeId;
 
 const LIMIT: Duration = Duration::from_secs(60);
 
-fn isolated(leader: u64) -> Liveness {
+fn with_isolation_limit(leader: u64) -> Liveness {
     let mut liveness = one_of_three(leader);
     liveness.set_isolation_limit(LIMIT);
     liveness
@@ -20,14 +20,14 @@ fn ack_at(sequence: u64, leader: u64, lease_ms: u32, applied: u64, horizon: u64)
         standing: Some(Standing {
             applied,
             horizon,
-            ..standing(leader)
+            ..status_with_leader(leader)
         }),
         lease_ms,
         other_support_ms: 10_000,
     })
 }
 
-fn applied(index: u64, leader: u64) -> View {
+fn view_with_applied(index: u64, leader: u64) -> View {
     View {
         applied: index,
         ..view(leader)
@@ -35,7 +35,7 @@ fn applied(index: u64, leader: u64) -> View {
 }
 
 #[test]
-fn a_follower_forwards_for_the_limit_after_it_was_level_with_its_leader() {
+fn follower_forwards_for_the_isolation_limit_after_last_sync() {
     // Each case describes the acknowledgement of the probe sent at 0 ms, and the index that this node then
     // applies.
     for (from, lease_ms, leader_has, applied_here, forwards) in [
@@ -45,11 +45,11 @@ fn a_follower_forwards_for_the_limit_after_it_was_level_with_its_leader() {
         (2, 0, 10, 10, false),
         (3, 200, 10, 10, false),
     ] {
-        let mut liveness = isolated(2);
+        let mut liveness = with_isolation_limit(2);
         assert_eq!(liveness.forward_until(), Some(Duration::ZERO), "not yet");
         liveness.handle_timeout(at(0));
-        give(&mut liveness, at(30), from, ack_at(1, 2, lease_ms, leader_has, 0));
-        liveness.set_view(at(40), applied(applied_here, 2));
+        deliver_message(&mut liveness, at(30), from, ack_at(1, 2, lease_ms, leader_has, 0));
+        liveness.set_view(at(40), view_with_applied(applied_here, 2));
         let expected = if forwards { at(0) + LIMIT } else { Duration::ZERO };
         let case = (from, lease_ms, leader_has, applied_here);
         assert_eq!(liveness.forward_until(), Some(expected), "{case:?}");
@@ -58,7 +58,7 @@ fn a_follower_forwards_for_the_limit_after_it_was_level_with_its_leader() {
             at(50),
             View {
                 term: 4,
-                ..applied(applied_here, 0)
+                ..view_with_applied(applied_here, 0)
             },
         );
         assert_eq!(liveness.forward_until(), Some(expected), "{case:?}");
@@ -66,12 +66,12 @@ fn a_follower_forwards_for_the_limit_after_it_was_level_with_its_leader() {
 }
 
 #[test]
-fn who_is_never_level_at_one_moment_is_so_a_moment_later() {
-    let mut liveness = isolated(2);
+fn follower_that_always_lags_one_entry_is_still_in_sync() {
+    let mut liveness = with_isolation_limit(2);
     for (round, time) in (0..5_u64).zip((0..).step_by(20)) {
-        liveness.set_view(at(time), applied(10 + round, 2));
+        liveness.set_view(at(time), view_with_applied(10 + round, 2));
         liveness.handle_timeout(at(time));
-        give(
+        deliver_message(
             &mut liveness,
             at(time),
             2,
@@ -82,9 +82,9 @@ fn who_is_never_level_at_one_moment_is_so_a_moment_later() {
 }
 
 #[test]
-fn a_leader_forwards_for_the_limit_after_a_quorum_followed_it() {
-    let mut liveness = isolated(1);
-    rounds(&mut liveness, 0, 100, &[2], 1);
+fn leader_forwards_for_the_isolation_limit_after_last_quorum_ack() {
+    let mut liveness = with_isolation_limit(1);
+    run_probe_rounds(&mut liveness, 0, 100, &[2], 1);
     liveness.handle_timeout(at(100));
     assert_eq!(liveness.forward_until(), Some(at(80) + LIMIT));
     for time in (120..1_000).step_by(20) {
@@ -94,7 +94,7 @@ fn a_leader_forwards_for_the_limit_after_a_quorum_followed_it() {
 }
 
 #[test]
-fn a_group_of_one_forwards_for_ever() {
+fn standalone_node_has_no_isolation_limit() {
     let liveness = Liveness::new(
         NodeId::new(1),
         BOOT,
@@ -105,19 +105,19 @@ fn a_group_of_one_forwards_for_ever() {
 }
 
 #[test]
-fn the_horizon_is_what_all_have_applied() {
-    let mut liveness = isolated(2);
+fn horizon_is_the_index_that_all_members_have_applied() {
+    let mut liveness = with_isolation_limit(2);
     liveness.handle_timeout(at(0));
-    give(&mut liveness, at(1), 2, ack_at(1, 2, 0, 9, 0));
+    deliver_message(&mut liveness, at(1), 2, ack_at(1, 2, 0, 9, 0));
     liveness.handle_timeout(at(20));
     assert_eq!(liveness.horizon(), 0, "the third was never heard");
-    give(&mut liveness, at(21), 3, ack_at(2, 2, 0, 7, 0));
+    deliver_message(&mut liveness, at(21), 3, ack_at(2, 2, 0, 7, 0));
     liveness.handle_timeout(at(40));
     assert_eq!(liveness.horizon(), 7);
-    give(&mut liveness, at(41), 3, ack_at(3, 2, 0, 4, 0));
+    deliver_message(&mut liveness, at(41), 3, ack_at(3, 2, 0, 4, 0));
     liveness.handle_timeout(at(60));
     assert_eq!(liveness.horizon(), 7, "it began anew, and what was so stays so");
-    give(&mut liveness, at(61), 2, ack_at(4, 2, 0, 9, 8));
+    deliver_message(&mut liveness, at(61), 2, ack_at(4, 2, 0, 9, 8));
     assert_eq!(liveness.horizon(), 8, "another member knows better");
     let sent = |body: &Body| match body {
         Body::Probe(probe) => probe.standing.map(|standing| standing.horizon),
@@ -125,7 +125,7 @@ fn the_horizon_is_what_all_have_applied() {
     };
     drain(&mut liveness);
     liveness.handle_timeout(at(80));
-    let told: Vec<_> = bodies(&drain(&mut liveness))
+    let told: Vec<_> = sent_messages(&drain(&mut liveness))
         .iter()
         .map(|(_, body)| sent(body))
         .collect();
@@ -133,38 +133,38 @@ fn the_horizon_is_what_all_have_applied() {
 }
 
 /// Runs a probe round every 20 ms until `second`. Node 2 acknowledges each probe with applied index 10.
-fn until(liveness: &mut Liveness, second: u64, leader: u64) {
+fn run_rounds_until(liveness: &mut Liveness, second: u64, leader: u64) {
     let end = T0 + Duration::from_secs(second);
     while liveness.poll_timeout() < end {
         let now = liveness.poll_timeout();
         liveness.handle_timeout(now);
         let sequence = liveness.next_sequence - 1;
-        give(liveness, now, 2, ack_at(sequence, leader, 200, 10, 0));
+        deliver_message(liveness, now, 2, ack_at(sequence, leader, 200, 10, 0));
         drain(liveness);
     }
 }
 
 #[test]
-fn only_a_leader_leaves_out_who_was_silent_for_the_limit() {
+fn only_the_leader_excludes_isolated_members_from_the_horizon() {
     for (leader, horizon) in [(1, 10), (2, 5)] {
-        let mut liveness = isolated(leader);
+        let mut liveness = with_isolation_limit(leader);
         liveness.handle_timeout(at(0));
-        give(&mut liveness, at(0), 3, ack_at(1, leader, 0, 5, 0));
-        until(&mut liveness, wait(LIMIT).as_secs(), leader);
+        deliver_message(&mut liveness, at(0), 3, ack_at(1, leader, 0, 5, 0));
+        run_rounds_until(&mut liveness, wait(LIMIT).as_secs(), leader);
         assert_eq!(liveness.horizon(), 5, "it may still forward");
-        until(&mut liveness, wait(LIMIT).as_secs() + 3, leader);
+        run_rounds_until(&mut liveness, wait(LIMIT).as_secs() + 3, leader);
         assert_eq!(liveness.horizon(), horizon, "led by {leader}");
     }
 }
 
 #[test]
-fn a_removed_member_counts_until_it_must_have_stopped() {
-    let mut liveness = isolated(2);
+fn removed_member_holds_back_the_horizon_until_it_must_have_stopped() {
+    let mut liveness = with_isolation_limit(2);
     liveness.handle_timeout(at(0));
-    give(&mut liveness, at(0), 3, ack_at(1, 2, 0, 5, 0));
+    deliver_message(&mut liveness, at(0), 3, ack_at(1, 2, 0, 5, 0));
     liveness.set_members(at(10), Members::voting(NodeId::each::<Vec<_>>(1..=2)));
-    until(&mut liveness, wait(LIMIT).as_secs(), 2);
+    run_rounds_until(&mut liveness, wait(LIMIT).as_secs(), 2);
     assert_eq!(liveness.horizon(), 5);
-    until(&mut liveness, wait(LIMIT).as_secs() + 3, 2);
+    run_rounds_until(&mut liveness, wait(LIMIT).as_secs() + 3, 2);
     assert_eq!(liveness.horizon(), 10);
 }

@@ -5,32 +5,32 @@ use std::collections::BTreeSet;
 use super::*;
 use crate::liveness::Reassign;
 
-const LOST: Ways = Ways {
+const LACS_UNREACHABLE: Ways = Ways {
     lacs: Way::Lost,
     core: Way::There,
 };
 
 /// Returns a member's status, with the LACs unreachable if `wayless` is set.
-fn with_way(wayless: bool) -> Standing {
-    let mut standing = standing(1);
+fn status_with_reachability(wayless: bool) -> Standing {
+    let mut standing = status_with_leader(1);
     let lacs = if wayless { Way::Lost } else { Way::There };
     let ways = Ways {
         lacs,
         core: Way::There,
     };
-    ways.say(&mut standing);
+    ways.write_to_status(&mut standing);
     standing
 }
 
 /// Delivers a probe in which node 3 reports its reachability. Returns the granted lease in milliseconds.
-fn say(liveness: &mut Liveness, now: u64, wayless: bool) -> u32 {
+fn request_lease(liveness: &mut Liveness, now: u64, wayless: bool) -> u32 {
     let probe = Probe {
         sequence: now,
         boot: 1,
-        standing: Some(with_way(wayless)),
+        standing: Some(status_with_reachability(wayless)),
     };
-    give(liveness, at(now), 3, Body::Probe(probe));
-    let granted = bodies(&drain(liveness))
+    deliver_message(liveness, at(now), 3, Body::Probe(probe));
+    let granted = sent_messages(&drain(liveness))
         .into_iter()
         .find_map(|(_, body)| match body {
             Body::Ack(ack) => Some(ack.lease_ms),
@@ -40,25 +40,25 @@ fn say(liveness: &mut Liveness, now: u64, wayless: bool) -> u32 {
 }
 
 /// Runs a probe round in which node 3 reports its reachability. Returns the reassignments that are then due.
-fn round(liveness: &mut Liveness, now: u64, wayless: bool) -> Vec<Reassign> {
-    hear(liveness, now, wayless);
+fn run_round_and_reassign(liveness: &mut Liveness, now: u64, wayless: bool) -> Vec<Reassign> {
+    run_probe_round(liveness, now, wayless);
     liveness.reassign(at(now), &groups(), &BTreeSet::new())
 }
 
 /// Runs a probe round in which node 3 reports its reachability.
-fn hear(liveness: &mut Liveness, now: u64, wayless: bool) {
+fn run_probe_round(liveness: &mut Liveness, now: u64, wayless: bool) {
     liveness.handle_timeout(at(now));
     let sequence = liveness.next_sequence - 1;
-    give(liveness, at(now), 2, ack(sequence, 1, 0));
+    deliver_message(liveness, at(now), 2, ack(sequence, 1, 0));
     let Body::Ack(of_3) = ack(sequence, 1, 0) else {
         unreachable!("an acknowledgement")
     };
-    give(
+    deliver_message(
         liveness,
         at(now),
         3,
         Body::Ack(ProbeAck {
-            standing: Some(with_way(wayless)),
+            standing: Some(status_with_reachability(wayless)),
             ..of_3
         }),
     );
@@ -66,7 +66,7 @@ fn hear(liveness: &mut Liveness, now: u64, wayless: bool) {
 }
 
 #[test]
-fn what_is_known_is_said_with_every_probe_and_acknowledgement() {
+fn every_probe_and_ack_reports_reachability() {
     let mut liveness = one_of_three(2);
     for (sequence, lacs) in (9..).zip([Way::Lost, Way::InDoubt, Way::There]) {
         let ways = Ways {
@@ -78,16 +78,16 @@ fn what_is_known_is_said_with_every_probe_and_acknowledgement() {
         let probe = Probe {
             sequence,
             boot: 4,
-            standing: Some(standing(2)),
+            standing: Some(status_with_leader(2)),
         };
-        give(&mut liveness, at(0), 3, Body::Probe(probe));
-        let said: Vec<Ways> = bodies(&drain(&mut liveness))
+        deliver_message(&mut liveness, at(0), 3, Body::Probe(probe));
+        let said: Vec<Ways> = sent_messages(&drain(&mut liveness))
             .iter()
             .map(|(_, body)| match body {
                 Body::Probe(probe) => probe.standing,
                 Body::Ack(ack) => ack.standing,
             })
-            .map(|standing| Ways::heard(&standing.expect("always")))
+            .map(|standing| Ways::from_status(&standing.expect("always")))
             .collect();
         assert_eq!(said, [ways; 3]);
         assert_eq!(liveness.ways()[&NodeId::new(1)], ways);
@@ -95,18 +95,18 @@ fn what_is_known_is_said_with_every_probe_and_acknowledgement() {
 }
 
 #[test]
-fn nobody_vouches_for_who_has_no_way_and_its_groups_go_when_the_last_lease_is_over() {
+fn node_without_routes_loses_its_lease_and_then_its_groups() {
     let mut liveness = one_of_three(1);
-    rounds(&mut liveness, 0, 1_000, &[2, 3], 1);
-    assert_eq!(round(&mut liveness, 1_000, false), []);
-    assert!(say(&mut liveness, 1_000, false) > 0);
-    assert_eq!(round(&mut liveness, 1_020, true), []);
-    assert_eq!(say(&mut liveness, 1_021, true), 0);
+    run_probe_rounds(&mut liveness, 0, 1_000, &[2, 3], 1);
+    assert_eq!(run_round_and_reassign(&mut liveness, 1_000, false), []);
+    assert!(request_lease(&mut liveness, 1_000, false) > 0);
+    assert_eq!(run_round_and_reassign(&mut liveness, 1_020, true), []);
+    assert_eq!(request_lease(&mut liveness, 1_021, true), 0);
     for now in (1_040..1_240).step_by(20) {
-        assert_eq!(round(&mut liveness, now, true), [], "{now}");
-        assert_eq!(say(&mut liveness, now, true), 0, "{now}");
+        assert_eq!(run_round_and_reassign(&mut liveness, now, true), [], "{now}");
+        assert_eq!(request_lease(&mut liveness, now, true), 0, "{now}");
     }
-    let due = round(&mut liveness, 1_240, true);
+    let due = run_round_and_reassign(&mut liveness, 1_240, true);
     let expected = Reassign {
         from: NodeId::new(3),
         incarnation: 5,
@@ -115,25 +115,29 @@ fn nobody_vouches_for_who_has_no_way_and_its_groups_go_when_the_last_lease_is_ov
     };
     assert_eq!(due, [expected]);
     assert!(liveness.is_alive(NodeId::new(3)), "it votes and forwards");
-    assert_eq!(say(&mut liveness, 1_241, false), 0, "it may not know of its loss");
+    assert_eq!(
+        request_lease(&mut liveness, 1_241, false),
+        0,
+        "it may not know of its loss"
+    );
     liveness.handle_verdict(NodeId::new(3), 10);
-    assert_eq!(round(&mut liveness, 1_260, false), []);
-    assert!(say(&mut liveness, 1_261, false) > 0);
+    assert_eq!(run_round_and_reassign(&mut liveness, 1_260, false), []);
+    assert!(request_lease(&mut liveness, 1_261, false) > 0);
 }
 
 #[test]
-fn a_leader_without_a_way_holds_itself_for_stale_and_gives_its_own_groups_away() {
+fn leader_without_routes_drops_its_lease_and_reassigns_its_groups() {
     let mut liveness = one_of_three(1);
-    rounds(&mut liveness, 0, 1_000, &[2, 3], 1);
-    assert_eq!(round(&mut liveness, 1_000, false), []);
+    run_probe_rounds(&mut liveness, 0, 1_000, &[2, 3], 1);
+    assert_eq!(run_round_and_reassign(&mut liveness, 1_000, false), []);
     assert!(liveness.fresh_until() > Some(at(1_000)));
-    liveness.set_ways(LOST);
+    liveness.set_ways(LACS_UNREACHABLE);
     for now in (1_020..1_240).step_by(20) {
-        assert_eq!(round(&mut liveness, now, false), [], "{now}");
+        assert_eq!(run_round_and_reassign(&mut liveness, now, false), [], "{now}");
         assert_eq!(liveness.fresh_until(), Some(Duration::ZERO), "{now}");
     }
     assert!(
-        say(&mut liveness, 1_239, false) > 0,
+        request_lease(&mut liveness, 1_239, false) > 0,
         "it leads, and vouches for others"
     );
     let expected = Reassign {
@@ -142,7 +146,7 @@ fn a_leader_without_a_way_holds_itself_for_stale_and_gives_its_own_groups_away()
         alive: NodeId::each([2, 3]),
         steps_aside: true,
     };
-    assert_eq!(round(&mut liveness, 1_240, false), [expected]);
+    assert_eq!(run_round_and_reassign(&mut liveness, 1_240, false), [expected]);
     let given = groups().map(|group| Ownership {
         owner: NodeId::new(2),
         ..group
@@ -156,15 +160,15 @@ fn a_leader_without_a_way_holds_itself_for_stale_and_gives_its_own_groups_away()
 }
 
 #[test]
-fn where_nobody_has_a_way_everybody_is_vouched_for() {
+fn leases_continue_if_no_serving_node_has_routes() {
     let mut liveness = one_of_three(1);
-    liveness.set_ways(LOST);
-    rounds(&mut liveness, 0, 1_000, &[2, 3], 1);
+    liveness.set_ways(LACS_UNREACHABLE);
+    run_probe_rounds(&mut liveness, 0, 1_000, &[2, 3], 1);
     // Node 2 has routes, but is a witness and serves no LACs.
     for now in (1_000..3_000).step_by(20) {
-        hear(&mut liveness, now, true);
+        run_probe_round(&mut liveness, now, true);
         let due = liveness.reassign(at(now), &groups(), &NodeId::each([2]));
         assert!(due.is_empty(), "{due:?}");
     }
-    assert!(say(&mut liveness, 3_000, true) > 0);
+    assert!(request_lease(&mut liveness, 3_000, true) > 0);
 }

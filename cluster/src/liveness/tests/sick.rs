@@ -9,7 +9,7 @@ use crate::liveness::Health::{self, Hung, Stalling, Unsteady, Well};
 
 /// Runs node 1 as leader for one second. In the second half, nodes 1 to 3 report the given health. Returns
 /// the detector and the reassignments as (old owner, candidates).
-fn lead(health: [Health; 3]) -> (Liveness, Vec<(u64, Vec<u64>)>) {
+fn run_leader_with_health(health: [Health; 3]) -> (Liveness, Vec<(u64, Vec<u64>)>) {
     let mut liveness = one_of_three(1);
     let mut due = Vec::new();
     for time in (0..1_000).step_by(20) {
@@ -23,9 +23,9 @@ fn lead(health: [Health; 3]) -> (Liveness, Vec<(u64, Vec<u64>)>) {
             };
             answer.standing = Some(Standing {
                 health: ReportedHealth::from(health).into(),
-                ..standing(1)
+                ..status_with_leader(1)
             });
-            give(&mut liveness, at(time), node, Body::Ack(answer));
+            deliver_message(&mut liveness, at(time), node, Body::Ack(answer));
         }
         for step in liveness.reassign(at(time), &groups(), &BTreeSet::new()) {
             due.push((
@@ -38,8 +38,8 @@ fn lead(health: [Health; 3]) -> (Liveness, Vec<(u64, Vec<u64>)>) {
 }
 
 #[test]
-fn groups_move_only_to_a_node_that_is_better_off() {
-    let moves = |health| lead(health).1;
+fn groups_move_only_to_a_healthier_node() {
+    let moves = |health| run_leader_with_health(health).1;
     assert_eq!(moves([Well, Well, Stalling]), [(3, vec![1, 2])]);
     assert_eq!(moves([Stalling, Well, Stalling]), [(1, vec![2]), (3, vec![2])]);
     assert_eq!(moves([Stalling, Stalling, Hung]), [(3, vec![1, 2])]);
@@ -52,7 +52,11 @@ fn groups_move_only_to_a_node_that_is_better_off() {
 #[test]
 fn a_sick_leader_transfers_leadership_only_to_a_healthy_node() {
     let voters = NodeId::each::<Vec<_>>([2, 3]);
-    let next = |health| lead(health).0.pass_lead_to(at(1_000), &groups()[1..], &voters);
+    let next = |health| {
+        run_leader_with_health(health)
+            .0
+            .pass_lead_to(at(1_000), &groups()[1..], &voters)
+    };
     assert_eq!(next([Stalling, Unsteady, Well]), Some(NodeId::new(3)));
     assert_eq!(next([Stalling, Unsteady, Stalling]), None);
     assert_eq!(next([Unsteady, Well, Well]), None);
@@ -60,7 +64,7 @@ fn a_sick_leader_transfers_leadership_only_to_a_healthy_node() {
 
 #[test]
 fn a_stalling_node_asks_for_long_timers_only_if_the_quorum_needs_it() {
-    let needed = |health| lead(health).0.needed_timeout(at(1_000));
+    let needed = |health| run_leader_with_health(health).0.needed_timeout(at(1_000));
     assert_eq!(needed([Stalling, Well, Well]), Timers::TIMEOUT_MIN);
     assert_eq!(needed([Stalling, Unsteady, Well]), Timers::TIMEOUT_MAX);
 }
@@ -72,7 +76,7 @@ fn timers_lengthen_at_once_and_shorten_only_after_the_long_leases() {
     for time in (0..40_000).step_by(20) {
         let configured = if time < 1_000 { 900 } else { 300 };
         liveness.set_shortest_timeout(Duration::from_millis(configured));
-        rounds(&mut liveness, time, time + 20, &[2, 3], 1);
+        run_probe_rounds(&mut liveness, time, time + 20, &[2, 3], 1);
         if let Some(next) = liveness.next_timers(at(time)) {
             liveness.set_timers(at(time), next);
             steps.push((time, next.timeout().as_millis(), next.lease().as_millis()));
@@ -88,8 +92,8 @@ fn timers_lengthen_at_once_and_shorten_only_after_the_long_leases() {
 }
 
 #[test]
-fn a_leader_that_recovers_while_its_groups_move_has_no_lease_until_the_verdict() {
-    let (mut liveness, due) = lead([Stalling, Well, Well]);
+fn recovered_leader_has_no_lease_while_its_reassignment_is_pending() {
+    let (mut liveness, due) = run_leader_with_health([Stalling, Well, Well]);
     assert_eq!(due, [(1, vec![2, 3])]);
     liveness.set_health(Well);
     assert_eq!(liveness.reassign(at(1_000), &groups(), &BTreeSet::new()), []);
@@ -99,12 +103,12 @@ fn a_leader_that_recovers_while_its_groups_move_has_no_lease_until_the_verdict()
 }
 
 #[test]
-fn only_a_member_that_has_started_and_follows_a_leader_can_stand_in() {
+fn only_a_started_member_with_a_leader_is_a_failover_candidate() {
     let can_stand_in = |leader, incarnation| {
         let probe = Probe {
             standing: Some(Standing {
                 incarnation,
-                ..standing(leader)
+                ..status_with_leader(leader)
             }),
             ..Probe::default()
         };

@@ -6,9 +6,9 @@ const LOG_TARGET: &str = "holdfast_cluster::replica::raft_group::logging";
 
 /// A `slog` drain that writes to `tracing`. Raft's info level becomes debug, because it is too detailed for
 /// operators.
-struct Tracing;
+struct TracingDrain;
 
-impl Drain for Tracing {
+impl Drain for TracingDrain {
     type Ok = ();
     type Err = slog::Never;
 
@@ -28,5 +28,5 @@ impl Drain for Tracing {
 }
 
 pub(super) fn logger() -> Logger {
-    Logger::root(Tracing, o!())
+    Logger::root(TracingDrain, o!())
 }

@@ -4,7 +4,7 @@ use prost::Message as _;
 use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState};
 use raft::{INVALID_ID, StateRole};
 
-use super::{ELECTION_TICKS, RANK_TICKS, RANKS, RaftGroup};
+use super::{ELECTION_STAGGER_TICKS, ELECTION_TICKS, RANKS, RaftGroup};
 use crate::ids::NodeId;
 use crate::replica::ReplicaError;
 use crate::replica::consensus::Consensus;
@@ -15,23 +15,23 @@ impl RaftGroup {
         if Members::of(&self.members) == Members::default() {
             let before = ConfState::decode(change.context.as_slice());
             let before = before.map_err(|error| ReplicaError::Entry { index, error })?;
-            self.begin_with(&before)?;
+            self.install_initial_members(&before)?;
         }
         // A removed leader would keep leading as a non-member, and `raft` would then panic. This happens only
         // if the leadership moved during a joint membership change.
-        if self.node.raft.state == StateRole::Leader && self.leaves_out(change) {
+        if self.node.raft.state == StateRole::Leader && self.removes_own_vote(change) {
             let term = self.node.raft.term;
             self.node.raft.become_follower(term, INVALID_ID);
         }
         self.members = self.node.apply_conf_change(change)?;
         let tracked = self.node.raft.prs();
         self.versions.retain(|id, _| tracked.get(id.get()).is_some());
-        self.rank();
+        self.update_election_timeout();
         Ok(())
     }
 
     /// Installs the membership from before the first change, on a joining node that has none yet.
-    fn begin_with(&mut self, members: &ConfState) -> Result<(), ReplicaError> {
+    fn install_initial_members(&mut self, members: &ConfState) -> Result<(), ReplicaError> {
         let voters = members.voters.iter().map(|id| (*id, ConfChangeType::AddNode));
         let learners = members
             .learners
@@ -52,7 +52,7 @@ impl RaftGroup {
     }
 
     /// Whether this node has no vote after the change.
-    fn leaves_out(&self, change: &ConfChangeV2) -> bool {
+    fn removes_own_vote(&self, change: &ConfChangeV2) -> bool {
         let id = self.node.raft.id;
         match (change.leave_joint(), change.enter_joint()) {
             (true, _) => !self.members.voters.contains(&id),
@@ -69,8 +69,8 @@ impl RaftGroup {
     }
 
     /// Sets the election timeout from this node's rank among the voters.
-    pub(super) fn rank(&mut self) {
+    pub(super) fn update_election_timeout(&mut self) {
         let rank = self.members().rank(NodeId::new(self.node.raft.id)).min(RANKS - 1);
-        self.election_ticks = ELECTION_TICKS + rank * RANK_TICKS;
+        self.election_ticks = ELECTION_TICKS + rank * ELECTION_STAGGER_TICKS;
     }
 }

@@ -6,13 +6,13 @@ use prost::Message as _;
 use raft::eraftpb::{Message, MessageType};
 use raft::{SnapshotStatus, StateRole};
 
-use super::{OFFER_TICKS, RaftGroup};
+use super::{RaftGroup, UNUSED_IMAGE_TIMEOUT_TICKS};
 use crate::ids::NodeId;
 use crate::limits::COMMAND_VERSION;
 use crate::peer::envelope::Kind;
 use crate::peer::{Envelope, SnapshotPart, SnapshotTaken};
 use crate::replica::consensus::Consensus;
-use crate::replica::snapshot_transfer::{self, Arrived, Incoming, Outgoing};
+use crate::replica::snapshot_transfer::{self, ReceivedSnapshot, SnapshotReceiver, SnapshotSender};
 use crate::replica::{Lineage, ReplicaError};
 
 const LOG_TARGET: &str = "holdfast_cluster::replica::raft_group::sending";
@@ -28,14 +28,15 @@ impl RaftGroup {
             }
             if let Some((image, _)) = &self.offer {
                 self.transfers = self.transfers.wrapping_add(1);
-                let outgoing = Outgoing::new(self.transfers, Arc::clone(image), message.encode_to_vec());
+                let outgoing =
+                    SnapshotSender::new(self.transfers, Arc::clone(image), message.encode_to_vec());
                 self.outgoing.insert(NodeId::new(to), outgoing);
-                self.fill(NodeId::new(to));
+                self.send_snapshot_parts(NodeId::new(to));
                 image_used = true;
             }
         }
         if image_used {
-            self.withdraw_offer();
+            self.drop_snapshot_image();
         }
     }
 
@@ -51,14 +52,14 @@ impl RaftGroup {
         self.transport.send(to, envelope.encode_to_vec());
     }
 
-    pub(super) fn withdraw_offer(&mut self) {
+    pub(super) fn drop_snapshot_image(&mut self) {
         self.offer = None;
         self.node.mut_store().offer = None;
     }
 
     /// Sends as many snapshot chunks as the window allows.
-    fn fill(&mut self, to: NodeId) {
-        let parts = self.outgoing.get_mut(&to).map(Outgoing::fill);
+    fn send_snapshot_parts(&mut self, to: NodeId) {
+        let parts = self.outgoing.get_mut(&to).map(SnapshotSender::fill_window);
         for part in parts.into_iter().flatten() {
             self.transmit(to, Kind::Part(part));
         }
@@ -67,46 +68,46 @@ impl RaftGroup {
     pub(super) fn tick_transfers(&mut self) {
         if self.node.raft.state != StateRole::Leader {
             self.outgoing.clear();
-            self.withdraw_offer();
+            self.drop_snapshot_image();
         }
         if let Some((_, ticks)) = &mut self.offer {
             *ticks += 1;
-            if *ticks > OFFER_TICKS {
-                self.withdraw_offer();
+            if *ticks > UNUSED_IMAGE_TIMEOUT_TICKS {
+                self.drop_snapshot_image();
             }
         }
         let receivers: Vec<NodeId> = self.outgoing.keys().copied().collect();
         for to in receivers {
-            let Some((progress, again)) = self.outgoing.get_mut(&to).map(Outgoing::tick) else {
+            let Some((progress, again)) = self.outgoing.get_mut(&to).map(SnapshotSender::tick) else {
                 continue;
             };
-            self.conclude(to, progress);
+            self.report_transfer_result(to, progress);
             for part in again {
                 self.transmit(to, Kind::Part(part));
             }
         }
     }
 
-    fn conclude(&mut self, to: NodeId, progress: snapshot_transfer::Progress) {
+    fn report_transfer_result(&mut self, to: NodeId, progress: snapshot_transfer::TransferStatus) {
         let status = match progress {
-            snapshot_transfer::Progress::Sending => return,
-            snapshot_transfer::Progress::Complete => SnapshotStatus::Finish,
-            snapshot_transfer::Progress::Stuck => SnapshotStatus::Failure,
+            snapshot_transfer::TransferStatus::Sending => return,
+            snapshot_transfer::TransferStatus::Complete => SnapshotStatus::Finish,
+            snapshot_transfer::TransferStatus::Stuck => SnapshotStatus::Failure,
         };
         self.outgoing.remove(&to);
         self.node.report_snapshot(to.get(), status);
     }
 
-    pub(super) fn receive_taken(&mut self, from: NodeId, taken: SnapshotTaken) {
+    pub(super) fn receive_snapshot_ack(&mut self, from: NodeId, taken: SnapshotTaken) {
         if let Some(outgoing) = self.outgoing.get_mut(&from) {
-            let progress = outgoing.taken(taken);
-            self.fill(from);
-            self.conclude(from, progress);
+            let progress = outgoing.handle_ack(taken);
+            self.send_snapshot_parts(from);
+            self.report_transfer_result(from, progress);
         }
     }
 
     pub(super) fn receive_part(&mut self, from: NodeId, part: &SnapshotPart) -> Result<(), ReplicaError> {
-        let (taken, arrived) = match Incoming::take(&mut self.incoming, from, part) {
+        let (taken, arrived) = match SnapshotReceiver::take(&mut self.incoming, from, part) {
             Ok(taken) => taken,
             Err(error) => {
                 tracing::debug!(target: LOG_TARGET, from = from.get(), %error, "rejected a part of a snapshot");
@@ -115,7 +116,7 @@ impl RaftGroup {
             }
         };
         self.transmit(from, Kind::Taken(taken));
-        let Some(Arrived { table, message }) = arrived else {
+        let Some(ReceivedSnapshot { table, message }) = arrived else {
             return Ok(());
         };
         let index = message

@@ -6,17 +6,17 @@ use crate::commands::{Acknowledge, Command, FinalTraffic, Finalize, Raise, Tick}
 use crate::limits::{TABLE_TIME_JUMP_MAX_MS, TRAFFIC_FINAL_FROM};
 use crate::records::{AccountingKind, Traffic};
 use crate::table::Refusal;
-use crate::testing::{Bench, address, connected, open};
+use crate::testing::{TableFixture, address, connected, open};
 
 #[test]
-fn start_and_stop_are_owed_once() {
-    let mut bench = Bench::with_tunnel(0x0301);
-    bench.pass(2);
+fn start_and_stop_are_queued_once_despite_renegotiation() {
+    let mut bench = TableFixture::with_tunnel(0x0301);
+    bench.advance_seconds(2);
     assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
     assert!(bench.put(0x0301, connected(1)).is_accepted(), "renegotiates");
     assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
     assert!(bench.put(0x0301, connected(1)).is_accepted());
-    bench.pass(3);
+    bench.advance_seconds(3);
     assert!(bench.remove(0x0301, 1).is_accepted());
     let owed: Vec<_> = bench
         .table
@@ -45,8 +45,8 @@ fn start_and_stop_are_owed_once() {
 }
 
 #[test]
-fn another_accounting_id_owes_a_stop_and_a_start() {
-    let mut bench = Bench::with_tunnel(0x0301);
+fn new_acct_session_id_queues_a_stop_and_a_start() {
+    let mut bench = TableFixture::with_tunnel(0x0301);
     assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
     let mut again = open(1, "ann", address(1));
     again.acct_session_id = "another".to_owned();
@@ -60,8 +60,8 @@ fn another_accounting_id_owes_a_stop_and_a_start() {
 }
 
 #[test]
-fn a_session_that_never_opened_owes_nothing() {
-    let mut bench = Bench::with_tunnel(0x0301);
+fn session_that_never_opened_has_no_accounting_records() {
+    let mut bench = TableFixture::with_tunnel(0x0301);
     assert!(bench.put(0x0301, connected(1)).is_accepted());
     assert!(bench.remove(0x0301, 1).is_accepted());
     assert_eq!(bench.table.outbox().count(), 0);
@@ -69,7 +69,7 @@ fn a_session_that_never_opened_owes_nothing() {
 
 #[test]
 fn table_time_neither_jumps_nor_goes_back() {
-    let mut bench = Bench::new();
+    let mut bench = TableFixture::new();
     bench.run(Tick {
         now_ms: 1_000_000,
         unix_s: 1,
@@ -89,7 +89,7 @@ fn table_time_neither_jumps_nor_goes_back() {
 
 #[test]
 fn an_unknown_command_is_refused() {
-    let mut bench = Bench::new();
+    let mut bench = TableFixture::new();
     assert!(matches!(
         refusal(bench.run(Command { kind: None })),
         Refusal::Malformed(_)
@@ -108,8 +108,8 @@ fn finalize(sequence: u64, input_octets: u64) -> Finalize {
 
 /// Also checks that the counters keep all 64 bits.
 #[test]
-fn s_161_the_last_traffic_of_a_session_is_told_once_and_goes_with_the_stop() {
-    let mut bench = Bench::with_tunnel(0x0301);
+fn s_161_final_counters_are_stored_once_in_the_stop() {
+    let mut bench = TableFixture::with_tunnel(0x0301);
     assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
     assert!(bench.remove(0x0301, 1).is_accepted());
     let early = bench.run(finalize(1, 7));
@@ -135,8 +135,8 @@ fn s_161_the_last_traffic_of_a_session_is_told_once_and_goes_with_the_stop() {
 }
 
 #[test]
-fn records_name_our_address_once_all_members_know_the_field() {
-    let mut bench = Bench::with_tunnel(0x0301);
+fn records_have_the_local_address_from_table_version_4() {
+    let mut bench = TableFixture::with_tunnel(0x0301);
     assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
     let version = TRAFFIC_FINAL_FROM;
     assert!(bench.run(Raise { version }).is_accepted());

@@ -10,25 +10,25 @@ use crate::table::{Effect, Restore};
 use crate::testing::{address, connected, create, open};
 
 const TUNNEL: u16 = 0x0301;
-const UNKNOWN: u32 = 9_000;
+const UNKNOWN_TAG: u32 = 9_000;
 
-fn bench_at(version: u32) -> Bench {
-    let mut bench = Bench::with_tunnel(TUNNEL);
+fn fixture_with_version(version: u32) -> TableFixture {
+    let mut bench = TableFixture::with_tunnel(TUNNEL);
     assert!(bench.run(Raise { version }).is_accepted());
     assert!(bench.put(TUNNEL, open(1, "alice", address(1))).is_accepted());
     bench
 }
 
-fn unknown() -> ExtensionChange {
-    ExtensionChange::set_encoded(UNKNOWN, false, vec![1, 2, 3])
+fn set_unknown_extension() -> ExtensionChange {
+    ExtensionChange::set_encoded(UNKNOWN_TAG, false, vec![1, 2, 3])
 }
 
-fn extend(bench: &mut Bench, changes: Vec<ExtensionChange>) -> Verdict {
-    bench.run(ExtendedCommand::from(bench.next(TUNNEL)).with_extensions(changes))
+fn extend(bench: &mut TableFixture, changes: Vec<ExtensionChange>) -> Verdict {
+    bench.run(ExtendedCommand::from(bench.next_change(TUNNEL)).with_extensions(changes))
 }
 
 /// The tags of the tunnel's list and of the list of session 1.
-fn tags(bench: &Bench) -> [Vec<u32>; 2] {
+fn tags(bench: &TableFixture) -> [Vec<u32>; 2] {
     let tunnel = bench.table.tunnel(tunnel(TUNNEL)).expect("it exists");
     [Some(tunnel.extensions()), tunnel.session_extensions(session(1))].map(|list| {
         list.into_iter()
@@ -40,9 +40,9 @@ fn tags(bench: &Bench) -> [Vec<u32>; 2] {
 
 #[test]
 fn version_11_refuses_extensions() {
-    let mut bench = bench_at(EXTENSIONS_FROM - 1);
+    let mut bench = fixture_with_version(EXTENSIONS_FROM - 1);
     assert!(matches!(
-        refusal(extend(&mut bench, vec![unknown()])),
+        refusal(extend(&mut bench, vec![set_unknown_extension()])),
         Refusal::Malformed(_)
     ));
     assert!(bench.effects.is_empty());
@@ -50,8 +50,17 @@ fn version_11_refuses_extensions() {
 
 #[test]
 fn unknown_entries_survive_other_changes_and_a_snapshot() {
-    let mut bench = bench_at(EXTENSIONS_FROM);
-    assert!(extend(&mut bench, vec![unknown(), unknown().of_session(session(1))]).is_accepted());
+    let mut bench = fixture_with_version(EXTENSIONS_FROM);
+    assert!(
+        extend(
+            &mut bench,
+            vec![
+                set_unknown_extension(),
+                set_unknown_extension().of_session(session(1))
+            ]
+        )
+        .is_accepted()
+    );
     assert!(matches!(
         bench.effects[..],
         [
@@ -78,7 +87,10 @@ fn unknown_entries_survive_other_changes_and_a_snapshot() {
         .encode(|part| restore.part(part))
         .expect("it decodes");
     bench.table = restore.finish().expect("it is complete");
-    assert_eq!(tags(&bench), [vec![AuditDue::TAG, UNKNOWN], vec![UNKNOWN]]);
+    assert_eq!(
+        tags(&bench),
+        [vec![AuditDue::TAG, UNKNOWN_TAG], vec![UNKNOWN_TAG]]
+    );
     let list = bench
         .table
         .tunnel(tunnel(TUNNEL))
@@ -90,14 +102,20 @@ fn unknown_entries_survive_other_changes_and_a_snapshot() {
 #[test]
 fn the_digest_covers_the_lists_and_a_cleared_entry_leaves_nothing() {
     let digest = |changes| {
-        let mut bench = bench_at(EXTENSIONS_FROM);
+        let mut bench = fixture_with_version(EXTENSIONS_FROM);
         assert!(extend(&mut bench, changes).is_accepted());
         bench.table.digest()
     };
     let plain = digest(Vec::new());
-    assert_ne!(digest(vec![unknown()]), plain);
-    assert_ne!(digest(vec![unknown().of_session(session(1))]), plain);
-    assert_eq!(digest(vec![unknown(), ExtensionChange::clear(UNKNOWN)]), plain);
+    assert_ne!(digest(vec![set_unknown_extension()]), plain);
+    assert_ne!(
+        digest(vec![set_unknown_extension().of_session(session(1))]),
+        plain
+    );
+    assert_eq!(
+        digest(vec![set_unknown_extension(), ExtensionChange::clear(UNKNOWN_TAG)]),
+        plain
+    );
     assert_eq!(size_of::<Extensions>(), size_of::<usize>());
 }
 
@@ -106,22 +124,25 @@ fn a_full_list_refuses_the_whole_change_and_names_its_session() {
     let entry =
         |tag, octets| ExtensionChange::set_encoded(tag, false, vec![0; octets]).of_session(session(2));
     let too_many = (0..=EXTENSIONS_PER_ROW_MAX as u32)
-        .map(|n| entry(UNKNOWN + n, 0))
+        .map(|n| entry(UNKNOWN_TAG + n, 0))
         .collect();
     for mut changes in [
         too_many,
-        vec![entry(UNKNOWN, EXTENSION_OCTETS_MAX), entry(UNKNOWN + 1, 1)],
+        vec![
+            entry(UNKNOWN_TAG, EXTENSION_OCTETS_MAX),
+            entry(UNKNOWN_TAG + 1, 1),
+        ],
     ] {
-        let mut bench = bench_at(EXTENSIONS_FROM);
+        let mut bench = fixture_with_version(EXTENSIONS_FROM);
         let put = PutSession {
             row: Some(open(2, "bob", address(2))),
             replaces: None,
         };
         let change = ExtendedCommand::from(ChangeTunnel {
             sessions: vec![put.into()],
-            ..bench.next(TUNNEL)
+            ..bench.next_change(TUNNEL)
         });
-        changes.insert(0, unknown());
+        changes.insert(0, set_unknown_extension());
         let verdict = bench.run(change.clone().with_extensions(changes.clone()));
         assert!(matches!(verdict, Verdict::Refused(why) if why.session() == Some(session(2))));
         assert!(tags(&bench)[0].is_empty() && bench.table.holder(address(2).into()).is_none());
@@ -131,15 +152,15 @@ fn a_full_list_refuses_the_whole_change_and_names_its_session() {
 }
 
 #[test]
-fn a_list_ends_with_its_session_and_a_repeated_change_has_no_effect() {
-    let mut bench = bench_at(EXTENSIONS_FROM);
-    let of_session = unknown().of_session(session(1));
-    let first =
-        ExtendedCommand::from(bench.next(TUNNEL)).with_extensions(vec![unknown(), of_session.clone()]);
+fn extensions_are_removed_with_the_session_and_not_set_by_a_duplicate() {
+    let mut bench = fixture_with_version(EXTENSIONS_FROM);
+    let of_session = set_unknown_extension().of_session(session(1));
+    let first = ExtendedCommand::from(bench.next_change(TUNNEL))
+        .with_extensions(vec![set_unknown_extension(), of_session.clone()]);
     assert!(bench.run(first.clone()).is_accepted());
     assert!(bench.remove(TUNNEL, 1).is_accepted());
-    assert!(extend(&mut bench, vec![ExtensionChange::clear(UNKNOWN), of_session]).is_accepted());
-    bench.pass(600);
+    assert!(extend(&mut bench, vec![ExtensionChange::clear(UNKNOWN_TAG), of_session]).is_accepted());
+    bench.advance_seconds(600);
     assert!(bench.put(TUNNEL, connected(1)).is_accepted());
     assert!(bench.run(first).is_accepted());
     assert!(tags(&bench).iter().all(Vec::is_empty));
@@ -147,10 +168,10 @@ fn a_list_ends_with_its_session_and_a_repeated_change_has_no_effect() {
 
 #[test]
 fn only_commands_that_write_a_tunnel_take_extensions() {
-    let mut bench = bench_at(EXTENSIONS_FROM);
+    let mut bench = fixture_with_version(EXTENSIONS_FROM);
     assert!(
         bench
-            .run(ExtendedCommand::from(create(7)).with_extensions(vec![unknown()]))
+            .run(ExtendedCommand::from(create(7)).with_extensions(vec![set_unknown_extension()]))
             .is_accepted()
     );
     assert!(
@@ -163,7 +184,7 @@ fn only_commands_that_write_a_tunnel_take_extensions() {
     );
     assert!(
         !bench
-            .run(ExtendedCommand::from(Tick::default()).with_extensions(vec![unknown()]))
+            .run(ExtendedCommand::from(Tick::default()).with_extensions(vec![set_unknown_extension()]))
             .is_accepted()
     );
     for invalid in [
@@ -171,7 +192,7 @@ fn only_commands_that_write_a_tunnel_take_extensions() {
         ExtensionChange::set_encoded(0, false, Vec::new()),
         ExtensionChange {
             session_id: 1 << 16,
-            ..unknown()
+            ..set_unknown_extension()
         },
     ] {
         assert!(matches!(
@@ -192,7 +213,7 @@ fn an_undecodable_mandatory_entry_is_reported_before_an_optional_one() {
         (optional.check(), optional.get::<AuditDue>()),
         (Err(Undecodable::Optional(1)), None)
     );
-    for tag in [AuditDue::TAG, UNKNOWN] {
+    for tag in [AuditDue::TAG, UNKNOWN_TAG] {
         assert_eq!(
             add(&optional, tag, true).check(),
             Err(Undecodable::Mandatory(tag))

@@ -6,11 +6,11 @@ use super::*;
 use crate::commands::{Assign, Move, Reclaim};
 use crate::ids::{Epoch, Life, NodeId};
 use crate::table::{Effect, Refusal};
-use crate::testing::{Bench, first_life, take};
+use crate::testing::{TableFixture, first_life, take};
 
 #[test]
-fn take_counts_the_epoch_and_a_repeat_does_not() {
-    let mut bench = Bench::new();
+fn take_increments_the_epoch_unless_it_is_a_duplicate() {
+    let mut bench = TableFixture::new();
     assert!(bench.run(take([3], 1, 1)).is_accepted());
     assert_eq!(
         bench.table.ownership(Group::new(3)).epoch,
@@ -39,7 +39,7 @@ fn take_counts_the_epoch_and_a_repeat_does_not() {
 #[test]
 fn shares_are_even_from_version_11_and_older_logs_replay_unchanged() {
     for (version, expected) in [(10, [75, 111, 70]), (11, [86, 85, 85])] {
-        let mut bench = Bench::new();
+        let mut bench = TableFixture::new();
         bench.table.version = version;
         for (node, groups) in [(2, 0), (3, 0), (4, 256)] {
             assert!(bench.run(take((0..=255).take(groups), node, 1)).is_accepted());
@@ -59,8 +59,8 @@ fn shares_are_even_from_version_11_and_older_logs_replay_unchanged() {
 }
 
 #[test]
-fn take_by_an_incarnation_that_is_over_is_refused() {
-    let mut bench = Bench::new();
+fn take_by_a_superseded_process_is_refused() {
+    let mut bench = TableFixture::new();
     assert!(bench.run(take([3], 1, 2)).is_accepted());
     let expected = Refusal::StaleIncarnation {
         node: NodeId::new(1),
@@ -75,16 +75,16 @@ fn take_by_an_incarnation_that_is_over_is_refused() {
 }
 
 #[test]
-fn a_change_of_a_deposed_owner_is_refused() {
-    let mut bench = Bench::with_tunnel(0x0301);
-    let late = bench.next(0x0301);
+fn change_by_a_former_owner_is_refused() {
+    let mut bench = TableFixture::with_tunnel(0x0301);
+    let late = bench.next_change(0x0301);
     assert!(bench.run(take([3], 2, 1)).is_accepted());
     let expected = Refusal::Deposed {
         life: Life::new(first_life(1)),
         current: Life::new(first_life(2)),
     };
     assert_eq!(refusal(bench.run(late)), expected);
-    let next = bench.next(0x0301);
+    let next = bench.next_change(0x0301);
     assert!(
         bench.run(next).is_accepted(),
         "the new owner goes on with the revision"
@@ -92,9 +92,9 @@ fn a_change_of_a_deposed_owner_is_refused() {
 }
 
 #[test]
-fn a_reclaimed_tunnel_refuses_its_earlier_life() {
-    let mut bench = Bench::with_tunnel(0x0301);
-    let late = bench.next(0x0301);
+fn reclaimed_tunnel_refuses_its_earlier_generation() {
+    let mut bench = TableFixture::with_tunnel(0x0301);
+    let late = bench.next_change(0x0301);
     let reclaim = Reclaim {
         tunnel_id: 0x0301,
         life: first_life(1) + 1,
@@ -102,8 +102,8 @@ fn a_reclaimed_tunnel_refuses_its_earlier_life() {
     assert!(bench.run(reclaim).is_accepted());
     assert!(bench.run(reclaim).is_accepted(), "a repeat");
     assert!(matches!(refusal(bench.run(late)), Refusal::Deposed { .. }));
-    assert_eq!(bench.next(0x0301).revision, 3, "the revision goes on");
-    let next = bench.next(0x0301);
+    assert_eq!(bench.next_change(0x0301).revision, 3, "the revision goes on");
+    let next = bench.next_change(0x0301);
     assert!(bench.run(next).is_accepted());
     let earlier = Reclaim {
         tunnel_id: 0x0301,
@@ -121,8 +121,8 @@ fn a_reclaimed_tunnel_refuses_its_earlier_life() {
 }
 
 /// Returns a table in which node 1 owns all groups, and nodes 2 and 3 have registered.
-fn three_nodes() -> Bench {
-    let mut bench = Bench::with_tunnel(0x0301);
+fn three_nodes() -> TableFixture {
+    let mut bench = TableFixture::with_tunnel(0x0301);
     for node in [2, 3] {
         assert!(bench.run(take([], node, node * 10)).is_accepted());
     }
@@ -138,7 +138,7 @@ fn assign(from: u64, incarnation: u64, alive: &[u64]) -> Assign {
     }
 }
 
-fn to(groups: impl IntoIterator<Item = u32>, to: u64) -> Move {
+fn move_command(groups: impl IntoIterator<Item = u32>, to: u64) -> Move {
     Move {
         groups: groups.into_iter().collect(),
         to,
@@ -146,9 +146,9 @@ fn to(groups: impl IntoIterator<Item = u32>, to: u64) -> Move {
 }
 
 #[test]
-fn a_dead_nodes_groups_are_spread_over_the_living() {
+fn dead_nodes_groups_are_spread_over_live_nodes() {
     let mut bench = three_nodes();
-    let late = bench.next(0x0301);
+    let late = bench.next_change(0x0301);
     assert!(bench.run(assign(1, 1, &[1, 2, 3])).is_accepted());
     assert_eq!(bench.effects.len(), 256, "each group is told of");
     let shares = [1, 2, 3].map(|node| bench.table.groups_of(NodeId::new(node)).count());
@@ -165,7 +165,7 @@ fn a_dead_nodes_groups_are_spread_over_the_living() {
 }
 
 #[test]
-fn an_assignment_come_twice_changes_nothing() {
+fn duplicate_assign_changes_nothing() {
     let mut bench = three_nodes();
     assert!(bench.run(assign(1, 1, &[2, 3])).is_accepted());
     let digest = bench.table.clone();
@@ -178,11 +178,11 @@ fn an_assignment_come_twice_changes_nothing() {
 }
 
 #[test]
-fn groups_that_nobody_owns_are_assigned_and_no_others() {
+fn assign_from_node_0_moves_only_unowned_groups() {
     let mut bench = three_nodes();
     assert!(bench.run(assign(0, 0, &[2, 3])).is_accepted());
     assert_eq!(bench.effects, [], "all have an owner");
-    let mut fresh = Bench {
+    let mut fresh = TableFixture {
         table: crate::table::Table::new(),
         effects: Vec::new(),
         index: 0,
@@ -201,7 +201,7 @@ fn groups_that_nobody_owns_are_assigned_and_no_others() {
 }
 
 #[test]
-fn a_node_that_has_started_again_loses_nothing_by_an_old_judgement() {
+fn stale_assign_is_refused_after_the_node_has_restarted() {
     let mut bench = three_nodes();
     assert!(bench.run(take([3], 1, 2)).is_accepted());
     let expected = Refusal::StaleIncarnation {
@@ -214,7 +214,7 @@ fn a_node_that_has_started_again_loses_nothing_by_an_old_judgement() {
 }
 
 #[test]
-fn groups_go_to_nobody_who_cannot_have_them() {
+fn assign_skips_ineligible_nodes() {
     let mut bench = three_nodes();
     for alive in [&[][..], &[1], &[9], &[0]] {
         assert_eq!(refusal(bench.run(assign(1, 1, alive))), Refusal::NobodyLives);
@@ -225,9 +225,9 @@ fn groups_go_to_nobody_who_cannot_have_them() {
 }
 
 #[test]
-fn groups_move_on_purpose() {
+fn move_transfers_groups_and_is_idempotent() {
     let mut bench = three_nodes();
-    assert!(bench.run(to([3, 4], 2)).is_accepted());
+    assert!(bench.run(move_command([3, 4], 2)).is_accepted());
     let taken = |group, epoch| Effect::GroupTaken {
         group,
         owner: NodeId::new(2),
@@ -241,31 +241,31 @@ fn groups_move_on_purpose() {
         ]
     );
     assert_eq!(bench.table.ownership(Group::new(3)).incarnation, 20);
-    assert!(bench.run(to([3, 4, 5], 2)).is_accepted());
+    assert!(bench.run(move_command([3, 4, 5], 2)).is_accepted());
     assert_eq!(
         bench.effects,
         [taken(Group::new(5), Epoch::new(2))],
         "what is there already stays as it is"
     );
-    let next = bench.next(0x0301);
+    let next = bench.next_change(0x0301);
     assert!(
         bench.run(next).is_accepted(),
         "the tunnel goes on under its new owner"
     );
-    assert!(bench.run(to([], 3)).is_accepted());
+    assert!(bench.run(move_command([], 3)).is_accepted());
 }
 
 #[test]
-fn a_moved_group_gets_a_new_epoch_when_its_owner_has_started_again() {
+fn move_to_a_restarted_owner_increments_the_epoch() {
     let mut bench = three_nodes();
-    assert!(bench.run(to([3], 2)).is_accepted());
+    assert!(bench.run(move_command([3], 2)).is_accepted());
     assert!(bench.run(take([], 2, 21)).is_accepted());
     assert_eq!(
         bench.table.ownership(Group::new(3)).epoch,
         Epoch::new(2),
         "the new process took nothing yet"
     );
-    assert!(bench.run(to([3], 2)).is_accepted());
+    assert!(bench.run(move_command([3], 2)).is_accepted());
     let group = bench.table.ownership(Group::new(3));
     assert_eq!((group.epoch, group.incarnation), (Epoch::new(3), 21));
 }
@@ -274,19 +274,22 @@ fn a_moved_group_gets_a_new_epoch_when_its_owner_has_started_again() {
 fn groups_move_to_registered_nodes_only() {
     let mut bench = three_nodes();
     assert_eq!(
-        refusal(bench.run(to([3], 9))),
+        refusal(bench.run(move_command([3], 9))),
         Refusal::NotRegistered(NodeId::new(9))
     );
     assert_eq!(
-        refusal(bench.run(to([3], 0))),
+        refusal(bench.run(move_command([3], 0))),
         Refusal::NotRegistered(NodeId::NONE)
     );
     assert!(matches!(
-        refusal(bench.run(to([3, 256], 2))),
+        refusal(bench.run(move_command([3, 256], 2))),
         Refusal::Malformed(_)
     ));
     let many = (0..300).map(|_| 1);
-    assert!(matches!(refusal(bench.run(to(many, 2))), Refusal::Malformed(_)));
+    assert!(matches!(
+        refusal(bench.run(move_command(many, 2))),
+        Refusal::Malformed(_)
+    ));
     assert_eq!(
         bench.table.groups_of(NodeId::new(1)).count(),
         256,
@@ -295,8 +298,8 @@ fn groups_move_to_registered_nodes_only() {
 }
 
 #[test]
-fn an_owner_without_groups_registers_its_incarnation() {
-    let mut bench = Bench::new();
+fn take_without_groups_registers_the_process() {
+    let mut bench = TableFixture::new();
     assert_eq!(bench.table.incarnation(NodeId::new(2)), None);
     assert!(bench.run(take([], 2, 4)).is_accepted());
     assert_eq!(bench.table.incarnation(NodeId::new(2)), Some(4));

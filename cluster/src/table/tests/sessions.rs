@@ -6,22 +6,22 @@ use crate::commands::{ChangeTunnel, PutSession, RemoveSession, SessionKey};
 use crate::limits::REPLACE_ANY_FROM;
 use crate::records::{AccountingKind, Prefix, SessionRow, SessionState};
 use crate::table::{Effect, Refusal};
-use crate::testing::{Bench, address, connected, create, open};
+use crate::testing::{TableFixture, address, connected, create, open};
 
 #[test]
-fn a_session_id_rests_after_its_removal() {
-    let mut bench = Bench::with_tunnel(0x0301);
+fn removed_session_id_is_in_hold_down() {
+    let mut bench = TableFixture::with_tunnel(0x0301);
     assert!(bench.put(0x0301, connected(7)).is_accepted());
     assert!(bench.remove(0x0301, 7).is_accepted());
     assert_eq!(refusal(bench.remove(0x0301, 7)), Refusal::NoSession(7));
     assert_eq!(refusal(bench.put(0x0301, connected(7))), Refusal::IdResting(7));
-    bench.pass(61);
+    bench.advance_seconds(61);
     assert!(bench.put(0x0301, connected(7)).is_accepted());
 }
 
 #[test]
 fn a_session_does_not_go_back_to_wait_connect() {
-    let mut bench = Bench::with_tunnel(0x0301);
+    let mut bench = TableFixture::with_tunnel(0x0301);
     assert!(bench.put(0x0301, connected(7)).is_accepted());
     let mut back = connected(7);
     back.state = SessionState::WaitConnect as i32;
@@ -30,7 +30,7 @@ fn a_session_does_not_go_back_to_wait_connect() {
 
 #[test]
 fn opening_and_closing_shows_in_the_effects() {
-    let mut bench = Bench::with_tunnel(0x0301);
+    let mut bench = TableFixture::with_tunnel(0x0301);
     let opened = |effects: &[Effect]| match &effects[1] {
         Effect::SessionChanged {
             before_open,
@@ -47,8 +47,8 @@ fn opening_and_closing_shows_in_the_effects() {
 }
 
 #[test]
-fn s_153_an_address_has_one_holder() {
-    let mut bench = Bench::with_tunnel(0x0301);
+fn s_153_address_is_assigned_to_only_one_session() {
+    let mut bench = TableFixture::with_tunnel(0x0301);
     assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
     let taken = |by| Refusal::Address {
         session: session(by),
@@ -67,8 +67,8 @@ fn s_153_an_address_has_one_holder() {
 }
 
 #[test]
-fn an_address_rests_for_others_and_returns_to_its_user_at_once() {
-    let mut bench = Bench::with_tunnel(0x0301);
+fn address_hold_down_applies_only_to_other_users() {
+    let mut bench = TableFixture::with_tunnel(0x0301);
     assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
     assert!(bench.remove(0x0301, 1).is_accepted());
     assert_eq!(
@@ -80,13 +80,13 @@ fn an_address_rests_for_others_and_returns_to_its_user_at_once() {
     );
     assert!(bench.put(0x0301, open(2, "ann", address(1))).is_accepted());
     assert!(bench.remove(0x0301, 2).is_accepted());
-    bench.pass(31);
+    bench.advance_seconds(31);
     assert!(bench.put(0x0301, open(3, "bob", address(1))).is_accepted());
 }
 
 #[test]
-fn sessions_without_a_user_are_not_the_same_user() {
-    let mut bench = Bench::with_tunnel(0x0301);
+fn anonymous_sessions_are_not_exempt_from_address_hold_down() {
+    let mut bench = TableFixture::with_tunnel(0x0301);
     assert!(bench.put(0x0301, open(1, "", address(1))).is_accepted());
     assert!(bench.remove(0x0301, 1).is_accepted());
     assert_eq!(
@@ -99,8 +99,8 @@ fn sessions_without_a_user_are_not_the_same_user() {
 }
 
 #[test]
-fn a_refused_change_gives_no_address_away() {
-    let mut bench = Bench::with_tunnel(0x0301);
+fn refused_change_rolls_back_its_address_changes() {
+    let mut bench = TableFixture::with_tunnel(0x0301);
     assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
     let digest = bench.table.digest();
     let put = |row| {
@@ -122,7 +122,7 @@ fn a_refused_change_gives_no_address_away() {
     ];
     let change = ChangeTunnel {
         sessions,
-        ..bench.next(0x0301)
+        ..bench.next_change(0x0301)
     };
     let why = AddressRefusal::Taken {
         tunnel: tunnel(0x0301),
@@ -144,8 +144,8 @@ fn a_refused_change_gives_no_address_away() {
 }
 
 #[test]
-fn s_153_a_user_who_dials_again_replaces_his_stale_session() {
-    let mut bench = Bench::with_tunnel(0x0301);
+fn s_153_redial_replaces_the_users_stale_session() {
+    let mut bench = TableFixture::with_tunnel(0x0301);
     assert!(bench.run(create(0x0402)).is_accepted());
     bench.establish(0x0402);
     assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
@@ -197,9 +197,9 @@ fn s_153_a_user_who_dials_again_replaces_his_stale_session() {
 
 /// S-153 with the policy "replace".
 #[test]
-fn s_153_another_users_session_is_replaced_where_that_is_asked_for() {
+fn s_153_another_users_session_is_replaced_on_request() {
     for version in [REPLACE_ANY_FROM - 1, REPLACE_ANY_FROM] {
-        let mut bench = Bench::with_tunnel(0x0301);
+        let mut bench = TableFixture::with_tunnel(0x0301);
         bench.table.version = version;
         assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
         let key = SessionKey {
@@ -212,7 +212,7 @@ fn s_153_another_users_session_is_replaced_where_that_is_asked_for() {
         };
         let change = ChangeTunnel {
             sessions: vec![put.into()],
-            ..bench.next(0x0301)
+            ..bench.next_change(0x0301)
         };
         let verdict = bench.run(change);
         let holder = if version < REPLACE_ANY_FROM { 1 } else { 2 };
@@ -237,8 +237,8 @@ fn s_153_another_users_session_is_replaced_where_that_is_asked_for() {
 }
 
 #[test]
-fn a_replaced_session_that_is_gone_already_is_no_obstacle() {
-    let mut bench = Bench::with_tunnel(0x0301);
+fn replacing_a_missing_session_is_accepted() {
+    let mut bench = TableFixture::with_tunnel(0x0301);
     assert!(
         bench
             .put_replacing(0x0301, open(2, "ann", address(1)), Some((0x0301, 1)))
@@ -247,8 +247,8 @@ fn a_replaced_session_that_is_gone_already_is_no_obstacle() {
 }
 
 #[test]
-fn what_is_no_prefix_is_refused() {
-    let mut bench = Bench::with_tunnel(0x0301);
+fn invalid_prefix_is_refused() {
+    let mut bench = TableFixture::with_tunnel(0x0301);
     let mut wrong = open(1, "ann", address(1));
     wrong.ppp.as_mut().expect("open").addresses = vec![Prefix {
         address: vec![1, 2],
@@ -258,8 +258,8 @@ fn what_is_no_prefix_is_refused() {
 }
 
 #[test]
-fn a_refusal_names_the_session_whose_part_it_was() {
-    let mut bench = Bench::with_tunnel(0x0301);
+fn refusal_names_the_session_that_caused_it() {
+    let mut bench = TableFixture::with_tunnel(0x0301);
     assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
     let mut change = |sessions: Vec<SessionRow>| {
         let put = |row| PutSession {
@@ -268,7 +268,7 @@ fn a_refusal_names_the_session_whose_part_it_was() {
         };
         let change = ChangeTunnel {
             sessions: sessions.into_iter().map(put).map(Into::into).collect(),
-            ..bench.next(0x0301)
+            ..bench.next_change(0x0301)
         };
         match bench.run(change) {
             Verdict::Refused(refusal) => refusal.session(),

@@ -5,11 +5,11 @@ use super::*;
 use crate::commands::CreateTunnel;
 use crate::records::TunnelRow;
 use crate::table::{Refusal, Restore};
-use crate::testing::{Bench, address, connected, create, open, tunnel_row};
+use crate::testing::{TableFixture, address, connected, create, open, tunnel_row};
 
 #[test]
-fn a_snapshot_brings_the_whole_table_back() {
-    let mut bench = Bench::with_tunnel(0x0301);
+fn snapshot_restores_the_whole_table() {
+    let mut bench = TableFixture::with_tunnel(0x0301);
     assert!(bench.run(create(0x0402)).is_accepted());
     for id in 1..=200 {
         assert!(
@@ -25,7 +25,7 @@ fn a_snapshot_brings_the_whole_table_back() {
             .put_replacing(0x0301, open(300, "user3", address(3)), Some((0x0301, 3)))
             .is_accepted()
     );
-    bench.pass(1);
+    bench.advance_seconds(1);
 
     let mut restore = Restore::default();
     bench
@@ -36,7 +36,7 @@ fn a_snapshot_brings_the_whole_table_back() {
     let restored = restore.finish().expect("whole");
     assert_eq!(restored.digest(), bench.table.digest());
     assert_eq!(restored.session_count(), bench.table.session_count());
-    let mut again = Bench {
+    let mut again = TableFixture {
         table: restored,
         ..bench.clone()
     };
@@ -66,8 +66,8 @@ fn a_snapshot_brings_the_whole_table_back() {
 }
 
 #[test]
-fn an_image_stays_as_it_was() {
-    let mut bench = Bench::with_tunnel(0x0301);
+fn image_is_unaffected_by_later_changes() {
+    let mut bench = TableFixture::with_tunnel(0x0301);
     assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
     let (image, digest) = (bench.table.image(), bench.table.digest());
     assert!(bench.remove(0x0301, 1).is_accepted());
@@ -77,14 +77,14 @@ fn an_image_stays_as_it_was() {
 }
 
 #[test]
-fn a_last_user_is_erased_only_when_the_name_decides_nothing_any_more() {
-    let mut bench = Bench::with_tunnel(0x0301);
+fn last_user_of_an_address_is_erased_only_after_the_hold_down() {
+    let mut bench = TableFixture::with_tunnel(0x0301);
     for (id, user) in [(1, "ann"), (2, "bob")] {
         assert!(bench.put(0x0301, open(id, user, address(id as u8))).is_accepted());
         assert!(bench.remove(0x0301, id).is_accepted());
     }
     let mut erase_after = |seconds| {
-        bench.pass(seconds);
+        bench.advance_seconds(seconds);
         bench.table.erase_last_users(|user, _| user == b"ann");
         let users = bench.table.released().map(|(_, _, user)| user.to_vec());
         users.collect::<Vec<_>>()

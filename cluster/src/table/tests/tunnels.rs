@@ -8,13 +8,13 @@ use crate::limits::{ONWARD_FROM, UNACKNOWLEDGED_MAX};
 use crate::records::{AccountingKind, QueuedMessage, TunnelRow, TunnelState};
 use crate::table::{Effect, Refusal, Restore, Table, Verdict};
 use crate::testing::first_life;
-use crate::testing::{Bench, address, connected, create, open, tunnel_row};
+use crate::testing::{TableFixture, address, connected, create, open, tunnel_row};
 
 #[test]
-fn creation_in_a_group_that_nobody_took_is_refused() {
-    let mut bench = Bench {
+fn creation_in_an_unowned_group_is_refused() {
+    let mut bench = TableFixture {
         table: Table::new(),
-        ..Bench::new()
+        ..TableFixture::new()
     };
     assert!(matches!(
         refusal(bench.run(create(0x0301))),
@@ -23,8 +23,8 @@ fn creation_in_a_group_that_nobody_took_is_refused() {
 }
 
 #[test]
-fn creation_twice_is_accepted_and_another_tunnel_with_the_id_is_not() {
-    let mut bench = Bench::new();
+fn duplicate_creation_is_accepted_but_an_id_conflict_is_refused() {
+    let mut bench = TableFixture::new();
     assert!(bench.run(create(0x0301)).is_accepted());
     assert!(bench.run(create(0x0301)).is_accepted());
     assert!(bench.effects.is_empty(), "a resubmission has no effect");
@@ -41,7 +41,7 @@ fn creation_twice_is_accepted_and_another_tunnel_with_the_id_is_not() {
 
 #[test]
 fn a_second_half_open_tunnel_of_a_peer_is_refused_and_the_owner_named() {
-    let mut bench = Bench::new();
+    let mut bench = TableFixture::new();
     assert!(bench.run(create(0x0301)).is_accepted());
     let again = TunnelRow {
         peer_tunnel_id: 0x0301,
@@ -66,11 +66,11 @@ fn a_second_half_open_tunnel_of_a_peer_is_refused_and_the_owner_named() {
 }
 
 #[test]
-fn a_tunnel_id_rests_after_the_tombstone() {
-    let mut bench = Bench::with_tunnel(0x0301);
+fn removed_tunnel_id_is_in_hold_down() {
+    let mut bench = TableFixture::with_tunnel(0x0301);
     let change = ChangeTunnel {
         update: close(TunnelState::Closed, 32_000),
-        ..bench.next(0x0301)
+        ..bench.next_change(0x0301)
     };
     assert!(bench.run(change).is_accepted());
     let remove = RemoveTunnel {
@@ -81,7 +81,7 @@ fn a_tunnel_id_rests_after_the_tombstone() {
         refusal(bench.run(remove)),
         Refusal::TooEarly { remaining_ms: 32_000 }
     );
-    bench.pass(32);
+    bench.advance_seconds(32);
     assert!(bench.run(remove).is_accepted());
     assert_eq!(
         bench.effects,
@@ -91,15 +91,15 @@ fn a_tunnel_id_rests_after_the_tombstone() {
         }]
     );
     assert!(bench.run(remove).is_accepted(), "a repeat");
-    bench.pass(60);
+    bench.advance_seconds(60);
     assert_eq!(refusal(bench.run(create(0x0301))), Refusal::IdResting(0x0301));
-    bench.pass(1);
+    bench.advance_seconds(1);
     assert!(bench.run(create(0x0301)).is_accepted());
 }
 
 #[test]
-fn only_a_tombstone_can_be_removed() {
-    let mut bench = Bench::with_tunnel(0x0301);
+fn only_a_closed_tunnel_can_be_removed() {
+    let mut bench = TableFixture::with_tunnel(0x0301);
     let remove = RemoveTunnel {
         tunnel_id: 0x0301,
         life: first_life(1),
@@ -108,9 +108,9 @@ fn only_a_tombstone_can_be_removed() {
 }
 
 #[test]
-fn revisions_follow_one_another() {
-    let mut bench = Bench::with_tunnel(0x0301);
-    let change = bench.next(0x0301);
+fn revisions_must_be_consecutive() {
+    let mut bench = TableFixture::with_tunnel(0x0301);
+    let change = bench.next_change(0x0301);
     let ahead = ChangeTunnel {
         revision: change.revision + 1,
         ..change.clone()
@@ -129,12 +129,12 @@ fn revisions_follow_one_another() {
 }
 
 #[test]
-fn each_tunnel_of_a_batch_is_judged_by_itself() {
-    let mut bench = Bench::with_tunnel(0x0301);
-    let good: Command = bench.next(0x0301).into();
+fn refused_command_does_not_affect_the_rest_of_its_batch() {
+    let mut bench = TableFixture::with_tunnel(0x0301);
+    let good: Command = bench.next_change(0x0301).into();
     let bad: Command = ChangeTunnel {
         tunnel_id: 0x0999,
-        ..bench.next(0x0301)
+        ..bench.next_change(0x0301)
     }
     .into();
     let batch = crate::commands::CommandBatch {
@@ -152,8 +152,8 @@ fn each_tunnel_of_a_batch_is_judged_by_itself() {
 }
 
 #[test]
-fn messages_take_the_next_ns_and_leave_when_acknowledged() {
-    let mut bench = Bench::with_tunnel(0x0301);
+fn messages_are_queued_in_ns_order_until_acknowledged() {
+    let mut bench = TableFixture::with_tunnel(0x0301);
     let message = |ns| QueuedMessage {
         ns,
         octets: vec![ns as u8],
@@ -162,7 +162,7 @@ fn messages_take_the_next_ns_and_leave_when_acknowledged() {
         received: Some(2),
         acknowledged: Some(1),
         messages: vec![message(1), message(2)],
-        ..bench.next(0x0301)
+        ..bench.next_change(0x0301)
     };
     assert!(bench.run(change).is_accepted());
     let after = row(&bench, 0x0301);
@@ -174,19 +174,19 @@ fn messages_take_the_next_ns_and_leave_when_acknowledged() {
     for wrong in [
         ChangeTunnel {
             messages: vec![message(4)],
-            ..bench.next(0x0301)
+            ..bench.next_change(0x0301)
         },
         ChangeTunnel {
             received: Some(1),
-            ..bench.next(0x0301)
+            ..bench.next_change(0x0301)
         },
         ChangeTunnel {
             acknowledged: Some(4),
-            ..bench.next(0x0301)
+            ..bench.next_change(0x0301)
         },
         ChangeTunnel {
             acknowledged: Some(0x1_0000),
-            ..bench.next(0x0301)
+            ..bench.next_change(0x0301)
         },
     ] {
         assert!(matches!(refusal(bench.run(wrong)), Refusal::Malformed(_)));
@@ -200,7 +200,7 @@ fn messages_take_the_next_ns_and_leave_when_acknowledged() {
 
 #[test]
 fn sequence_numbers_wrap() {
-    let mut bench = Bench::new();
+    let mut bench = TableFixture::new();
     let row_before = TunnelRow {
         ns: 0,
         nr: 0xffff,
@@ -221,7 +221,7 @@ fn sequence_numbers_wrap() {
     let change = ChangeTunnel {
         received: Some(0),
         acknowledged: Some(0),
-        ..bench.next(0x0301)
+        ..bench.next_change(0x0301)
     };
     assert!(bench.run(change).is_accepted());
     assert_eq!(
@@ -232,25 +232,25 @@ fn sequence_numbers_wrap() {
 
 #[test]
 fn unacknowledged_messages_are_bounded() {
-    let mut bench = Bench::with_tunnel(0x0301);
+    let mut bench = TableFixture::with_tunnel(0x0301);
     let messages = (1..=UNACKNOWLEDGED_MAX as u32)
         .map(|ns| QueuedMessage { ns, octets: vec![] })
         .collect();
     let change = ChangeTunnel {
         messages,
-        ..bench.next(0x0301)
+        ..bench.next_change(0x0301)
     };
     assert!(matches!(refusal(bench.run(change)), Refusal::Full(_)));
 }
 
 #[test]
-fn a_closing_tunnel_takes_its_sessions_with_it() {
-    let mut bench = Bench::with_tunnel(0x0301);
+fn closing_a_tunnel_removes_its_sessions() {
+    let mut bench = TableFixture::with_tunnel(0x0301);
     assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
     let change = ChangeTunnel {
         update: close(TunnelState::Closing, 0),
         terminate_cause: 2,
-        ..bench.next(0x0301)
+        ..bench.next_change(0x0301)
     };
     assert!(bench.run(change).is_accepted());
     assert_eq!(
@@ -262,15 +262,15 @@ fn a_closing_tunnel_takes_its_sessions_with_it() {
     assert_eq!(refusal(bench.put(0x0301, connected(2))), Refusal::NotEstablished);
     let back = ChangeTunnel {
         update: close(TunnelState::Established, 0),
-        ..bench.next(0x0301)
+        ..bench.next_change(0x0301)
     };
     assert!(matches!(refusal(bench.run(back)), Refusal::Malformed(_)));
 }
 
 /// A new outbound tunnel has no peer tunnel ID yet, and several may go to the same peer.
 #[test]
-fn tunnels_that_we_open_are_known_from_version_8_on() {
-    let mut bench = Bench::new();
+fn outbound_tunnels_need_table_version_8() {
+    let mut bench = TableFixture::new();
     let dial = |id| {
         let row = TunnelRow {
             peer_tunnel_id: 0,
@@ -292,7 +292,7 @@ fn tunnels_that_we_open_are_known_from_version_8_on() {
             host_name: Some(b"next".to_vec()),
             ..TunnelUpdate::default()
         }),
-        ..bench.next(0x0301)
+        ..bench.next_change(0x0301)
     };
     assert!(bench.run(answered).is_accepted());
     let mut restore = Restore::default();

@@ -12,8 +12,8 @@ use crate::testing::create;
 use crate::timers::Timers;
 
 #[test]
-fn the_version_rises_and_never_falls() {
-    let mut bench = Bench::new();
+fn table_version_never_decreases() {
+    let mut bench = TableFixture::new();
     assert_eq!(bench.table.version(), 1);
     for version in [COMMAND_VERSION, 1, 0] {
         assert!(bench.run(Raise { version }).is_accepted());
@@ -26,18 +26,18 @@ fn the_version_rises_and_never_falls() {
 }
 
 #[test]
-fn a_tunnel_is_its_owners_once_all_members_check_that() {
-    let mut bench = Bench::with_tunnel(0x0301);
+fn only_the_owner_may_change_a_tunnel_from_table_version_3() {
+    let mut bench = TableFixture::with_tunnel(0x0301);
     let known = Raise { version: 2 };
     assert!(bench.run(known).is_accepted());
-    let foreign = bench.next(0x0301);
+    let foreign = bench.next_change(0x0301);
     assert!(bench.run_from(2, foreign).is_accepted(), "as older nodes judge");
 
     let known = Raise {
         version: PROPOSER_CHECKED_FROM,
     };
     assert!(bench.run(known).is_accepted());
-    let next = bench.next(0x0301);
+    let next = bench.next_change(0x0301);
     let not_owner = Refusal::NotOwner {
         origin: 2,
         owner: NodeId::new(1),
@@ -61,8 +61,8 @@ fn a_tunnel_is_its_owners_once_all_members_check_that() {
 }
 
 #[test]
-fn the_version_outlives_a_snapshot() {
-    let mut bench = Bench::new();
+fn table_version_survives_a_snapshot() {
+    let mut bench = TableFixture::new();
     assert!(
         bench
             .run(Raise {
@@ -80,8 +80,8 @@ fn the_version_outlives_a_snapshot() {
 }
 
 #[test]
-fn the_timers_change_from_their_version_on_and_survive_a_snapshot() {
-    let mut bench = Bench::new();
+fn timer_changes_need_their_table_version_and_survive_a_snapshot() {
+    let mut bench = TableFixture::new();
     let longer = bench
         .table
         .timers()
@@ -109,7 +109,7 @@ fn the_timers_change_from_their_version_on_and_survive_a_snapshot() {
 
 #[test]
 fn shared_networks_need_their_version_are_bounded_and_survive_a_snapshot() {
-    let mut bench = Bench::new();
+    let mut bench = TableFixture::new();
     let net = |number: usize| (((number as u32) << 8).into(), 24);
     let add = |network| ExtendedCommand::change_shared_networks([network], []);
     for version in [SHARED_NETWORKS_FROM - 1, SHARED_NETWORKS_FROM] {

@@ -17,21 +17,21 @@ use super::Sender;
 
 /// Time allowed for the packet threads to apply the removal of a session. A thread that takes longer has
 /// stalled, and discards its backlog.
-pub const LAST_PACKETS: Duration = Duration::from_millis(500);
+pub const PACKET_DRAIN_TIME: Duration = Duration::from_millis(500);
 
 /// How long the owner waits for members that have not reported their final counters for a Stop.
-pub const PATIENCE: Duration = Duration::from_secs(3);
+pub const MEMBER_REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long Stops wait after an outage. When a partition heals, a quorum forms before the last members have reconnected,
-/// and only those members know what they forwarded during the outage.
-const RECONNECT: Duration = Duration::from_secs(2);
+/// How long Stops wait after an outage. When a partition heals, a quorum forms before the last members have
+/// reconnected, and only those members know what they forwarded during the outage.
+const RECONNECT_DELAY: Duration = Duration::from_secs(2);
 
 /// Maximum Stops whose counters are stored with one table command, which must fit into a Raft log entry.
-const FINAL_AT_ONCE: usize = 1_024;
+const MAX_STOPS_PER_COMMAND: usize = 1_024;
 
 /// Tracks which Stop records are still waiting for final traffic counters.
 #[derive(Debug, Default)]
-pub struct Closing {
+pub struct StopFinalizer {
     /// Stops whose counters this node's packet threads may still change, with the time when each was first
     /// seen.
     open: VecDeque<(u64, Duration)>,
@@ -41,11 +41,11 @@ pub struct Closing {
     seen_before: u64,
     /// Stops that this node must send and that need final counters, with the time when each began to wait.
     wanted: BTreeMap<u64, Duration>,
-    /// See [`RECONNECT`].
+    /// See [`RECONNECT_DELAY`].
     paused_until: Duration,
 }
 
-impl Closing {
+impl StopFinalizer {
     /// Notes a record of the outbox. A Stop without final counters stays open until [`Self::close_records`] returns it.
     pub fn note_record(&mut self, now: Duration, owed: &Arc<Owed>) {
         let is_open = owed.kind == AccountingKind::Stop && owed.traffic.is_none();
@@ -97,7 +97,7 @@ impl Closing {
         let over = self
             .open
             .iter()
-            .take_while(|(_, since)| *since + LAST_PACKETS <= now)
+            .take_while(|(_, since)| *since + PACKET_DRAIN_TIME <= now)
             .count();
         self.open.drain(..over).map(|(sequence, _)| sequence).collect()
     }
@@ -116,7 +116,7 @@ impl Closing {
 
     /// Records that this node currently has no quorum.
     pub fn note_outage(&mut self, now: Duration) {
-        self.paused_until = now + RECONNECT;
+        self.paused_until = now + RECONNECT_DELAY;
     }
 
     /// Stops waiting for the Stops that match `is_forgotten`.
@@ -138,7 +138,7 @@ impl Closing {
         let found: Vec<u64> = self
             .wanted
             .iter()
-            .take(FINAL_AT_ONCE)
+            .take(MAX_STOPS_PER_COMMAND)
             .take_while(|(sequence, since)| is_final(**sequence, **since))
             .map(|(sequence, _)| *sequence)
             .collect();
@@ -150,14 +150,14 @@ impl Closing {
 
     /// Returns the time of the next deadline.
     pub fn poll_timeout(&self) -> Option<Duration> {
-        let own = self.open.front().map(|(_, since)| *since + LAST_PACKETS);
+        let own = self.open.front().map(|(_, since)| *since + PACKET_DRAIN_TIME);
         let others = self.wanted.values().next().map(|since| self.deadline(*since));
         own.into_iter().chain(others).min()
     }
 
     /// Returns the time until which a Stop waits for connected members.
     fn deadline(&self, wanted_since: Duration) -> Duration {
-        wanted_since.max(self.paused_until) + LAST_PACKETS + PATIENCE
+        wanted_since.max(self.paused_until) + PACKET_DRAIN_TIME + MEMBER_REPORT_TIMEOUT
     }
 }
 
@@ -171,7 +171,7 @@ mod tests {
 
     #[test]
     fn after_an_outage_a_stop_waits_for_members_that_reconnect_after_the_quorum() {
-        let mut closing = Closing::default();
+        let mut closing = StopFinalizer::default();
         closing.note(ms(0), 4, true);
         closing.want(ms(0), 4);
         closing.close(ms(500));
@@ -182,8 +182,8 @@ mod tests {
     }
 
     #[test]
-    fn a_node_closes_a_stop_when_its_packet_threads_have_heard() {
-        let mut closing = Closing::default();
+    fn stop_is_closed_after_the_packet_drain_time() {
+        let mut closing = StopFinalizer::default();
         assert_eq!(closing.closed_before(), 0);
         closing.note(ms(0), 3, false);
         closing.note(ms(0), 4, true);
@@ -203,8 +203,8 @@ mod tests {
     }
 
     #[test]
-    fn the_owner_waits_for_every_member_and_for_a_silent_one_not_for_ever() {
-        let mut closing = Closing::default();
+    fn owner_waits_for_all_members_until_the_timeout() {
+        let mut closing = StopFinalizer::default();
         closing.note(ms(0), 4, true);
         closing.want(ms(0), 4);
         assert!(
@@ -228,8 +228,8 @@ mod tests {
     }
 
     #[test]
-    fn a_node_alone_needs_nobody() {
-        let mut closing = Closing::default();
+    fn standalone_node_waits_for_no_members() {
+        let mut closing = StopFinalizer::default();
         closing.note(ms(0), 0, true);
         closing.want(ms(0), 0);
         closing.close(ms(500));
@@ -237,8 +237,8 @@ mod tests {
     }
 
     #[test]
-    fn what_was_forgotten_is_not_given() {
-        let mut closing = Closing::default();
+    fn forgotten_stop_is_not_returned() {
+        let mut closing = StopFinalizer::default();
         closing.note(ms(0), 0, true);
         closing.want(ms(0), 0);
         closing.close(ms(500));
@@ -247,17 +247,17 @@ mod tests {
     }
 
     #[test]
-    fn a_mass_disconnect_becomes_final_in_portions() {
-        let (mut closing, stops) = (Closing::default(), 0..=2 * FINAL_AT_ONCE as u64);
+    fn mass_disconnect_is_finalized_in_batches() {
+        let (mut closing, stops) = (StopFinalizer::default(), 0..=2 * MAX_STOPS_PER_COMMAND as u64);
         for sequence in stops.clone() {
             closing.note(ms(0), sequence, true);
             closing.want(ms(0), sequence);
         }
-        closing.close(LAST_PACKETS);
-        let portions = [(); 3].map(|()| closing.take_final(LAST_PACKETS, &[]));
+        closing.close(PACKET_DRAIN_TIME);
+        let portions = [(); 3].map(|()| closing.take_final(PACKET_DRAIN_TIME, &[]));
         assert_eq!(
             portions.each_ref().map(Vec::len),
-            [FINAL_AT_ONCE, FINAL_AT_ONCE, 1]
+            [MAX_STOPS_PER_COMMAND, MAX_STOPS_PER_COMMAND, 1]
         );
         assert!(stops.eq(portions.concat()));
     }

@@ -14,7 +14,7 @@ pub const INTERVAL_MIN_S: u32 = 60;
 
 /// The session fields that determine its interim schedule.
 #[derive(Clone, Copy, Debug)]
-pub struct Session<'a> {
+pub struct ScheduleParams<'a> {
     /// Acct-Session-Id.
     pub name: &'a str,
     /// Table time in milliseconds when the session first opened.
@@ -28,7 +28,7 @@ pub struct Session<'a> {
 /// The schedule of one session. It is packed because every node stores one for every session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(Rust, packed(2))]
-struct Plan {
+struct SessionSchedule {
     first_ms: u64,
     next_ms: u64,
     interval_s: u32,
@@ -37,13 +37,13 @@ struct Plan {
     families: u8,
 }
 
-impl Plan {
-    fn of(session: &Session, interval_s: u32) -> Self {
+impl SessionSchedule {
+    fn of(session: &ScheduleParams, interval_s: u32) -> Self {
         let interval_s = interval_s.max(INTERVAL_MIN_S);
         let spread_ms = u64::from(interval_s) * 1_000 / 2;
         let first_ms = session
             .opened_ms
-            .saturating_add(spread_ms + spread(session.name) % spread_ms);
+            .saturating_add(spread_ms + stable_hash(session.name) % spread_ms);
         Self {
             first_ms,
             next_ms: first_ms,
@@ -54,7 +54,7 @@ impl Plan {
     }
 
     /// Returns the first scheduled time after `now_ms`.
-    fn after(&self, now_ms: u64) -> u64 {
+    fn next_after(&self, now_ms: u64) -> u64 {
         let interval_ms = u64::from(self.interval_s) * 1_000;
         match now_ms.checked_sub(self.first_ms) {
             None => self.first_ms,
@@ -64,7 +64,7 @@ impl Plan {
 }
 
 /// Hashes a session ID with FNV-1a, which gives the same result on every node.
-fn spread(name: &str) -> u64 {
+fn stable_hash(name: &str) -> u64 {
     name.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, octet| {
         (hash ^ u64::from(octet)).wrapping_mul(0x0100_0000_01b3)
     })
@@ -72,21 +72,21 @@ fn spread(name: &str) -> u64 {
 
 /// The Interim-Update schedules of all sessions.
 #[derive(Debug, Default)]
-pub struct Interims {
+pub struct InterimScheduler {
     /// Interval in seconds for sessions that have none of their own. 0 disables their Interim-Updates.
     default_s: u32,
-    plans: SplitMap<SessionIds, Plan>,
+    plans: SplitMap<SessionIds, SessionSchedule>,
     due: BTreeSet<(u64, SessionIds)>,
 }
 
-impl Interims {
+impl InterimScheduler {
     /// Sets the default interval. It applies to an existing session only after another call to [`Self::put`].
     pub fn set_default(&mut self, interval_s: u32) {
         self.default_s = interval_s;
     }
 
     /// Adds or updates an open session. `now_ms` is table time.
-    pub fn put(&mut self, now_ms: u64, ids: SessionIds, session: &Session) {
+    pub fn put(&mut self, now_ms: u64, ids: SessionIds, session: &ScheduleParams) {
         let interval_s = match session.interval_s {
             0 => self.default_s,
             own => own,
@@ -94,8 +94,8 @@ impl Interims {
         if interval_s == 0 {
             return self.remove(ids);
         }
-        let mut plan = Plan::of(session, interval_s);
-        plan.next_ms = plan.after(now_ms);
+        let mut plan = SessionSchedule::of(session, interval_s);
+        plan.next_ms = plan.next_after(now_ms);
         if let Some(before) = self.plans.get(&ids) {
             plan.reported_s = before.reported_s;
             let is_same = (before.first_ms, before.interval_s) == (plan.first_ms, plan.interval_s);
@@ -156,7 +156,7 @@ impl Interims {
             };
             self.due.remove(&(at_ms, ids));
             if let Some(plan) = self.plans.get_mut(&ids) {
-                plan.next_ms = plan.after(now_ms);
+                plan.next_ms = plan.next_after(now_ms);
                 self.due.insert((plan.next_ms, ids));
             }
             taken.push(ids);
@@ -181,8 +181,8 @@ mod tests {
         (tunnel, SessionId::new(session).expect("not zero"))
     }
 
-    fn session(name: &str, interval_s: u32) -> Session<'_> {
-        Session {
+    fn session(name: &str, interval_s: u32) -> ScheduleParams<'_> {
+        ScheduleParams {
             name,
             opened_ms: 1_000,
             interval_s,
@@ -191,7 +191,7 @@ mod tests {
     }
 
     /// Polls once a second from `from_ms` to `until_ms`, and returns the times at which an update was due.
-    fn due(interims: &mut Interims, from_ms: u64, until_ms: u64) -> Vec<u64> {
+    fn due(interims: &mut InterimScheduler, from_ms: u64, until_ms: u64) -> Vec<u64> {
         (from_ms / 1_000..=until_ms / 1_000)
             .map(|second| second * 1_000)
             .filter(|now_ms| !interims.take_due(*now_ms, 10).is_empty())
@@ -199,8 +199,8 @@ mod tests {
     }
 
     #[test]
-    fn each_interval_once_from_half_of_the_first_on() {
-        let mut interims = Interims::default();
+    fn interims_start_after_half_an_interval_and_repeat_every_interval() {
+        let mut interims = InterimScheduler::default();
         interims.put(1_000, ids(1), &session("a", 100));
         let times = due(&mut interims, 1_000, 1_000_000);
         assert!(times.len() >= 9, "{times:?}");
@@ -212,8 +212,8 @@ mod tests {
     }
 
     #[test]
-    fn another_node_and_a_later_one_keep_the_same_times() {
-        let (mut first, mut second) = (Interims::default(), Interims::default());
+    fn schedule_is_identical_on_a_node_that_starts_later() {
+        let (mut first, mut second) = (InterimScheduler::default(), InterimScheduler::default());
         first.put(1_000, ids(1), &session("a", 600));
         let times = due(&mut first, 1_000, 4_000_000);
         second.put(2_000_000, ids(1), &session("a", 600));
@@ -222,8 +222,8 @@ mod tests {
     }
 
     #[test]
-    fn s_156_a_second_is_raised_to_a_minute() {
-        let mut interims = Interims::default();
+    fn s_156_interval_below_a_minute_is_raised_to_a_minute() {
+        let mut interims = InterimScheduler::default();
         interims.put(1_000, ids(1), &session("a", 1));
         let times = due(&mut interims, 1_000, 301_000);
         assert!(
@@ -233,8 +233,8 @@ mod tests {
     }
 
     #[test]
-    fn without_any_interval_there_are_none_and_a_default_is_one() {
-        let mut interims = Interims::default();
+    fn session_without_an_interval_uses_the_default_or_has_no_interims() {
+        let mut interims = InterimScheduler::default();
         interims.put(1_000, ids(1), &session("a", 0));
         assert_eq!(interims.poll_timeout(), None);
         interims.set_default(600);
@@ -246,7 +246,7 @@ mod tests {
 
     #[test]
     fn sessions_that_opened_together_are_spread() {
-        let mut interims = Interims::default();
+        let mut interims = InterimScheduler::default();
         for session_id in 1..=1_000 {
             interims.put(
                 1_000,
@@ -262,8 +262,8 @@ mod tests {
     }
 
     #[test]
-    fn a_turn_takes_no_more_than_it_may_and_forgets_none() {
-        let mut interims = Interims::default();
+    fn take_due_respects_its_limit_and_skips_no_session() {
+        let mut interims = InterimScheduler::default();
         for session_id in 1..=5 {
             interims.put(1_000, ids(session_id), &session(&session_id.to_string(), 60));
         }
@@ -273,10 +273,10 @@ mod tests {
     }
 
     #[test]
-    fn a_second_family_is_told_at_once_and_another_interval_counts_from_the_opening() {
-        let mut interims = Interims::default();
+    fn second_ncp_triggers_an_interim_and_new_interval_reschedules() {
+        let mut interims = InterimScheduler::default();
         interims.put(1_000, ids(1), &session("a", 600));
-        let both = Session {
+        let both = ScheduleParams {
             families: 2,
             ..session("a", 600)
         };

@@ -13,7 +13,7 @@ use holdfast_lns::rows::session_kind::SessionKind;
 use ipnet::Ipv6Net;
 
 use super::sender::Request;
-use crate::radius::request::{Content, NasIdentity, SessionFacts, nas_attributes, session_attributes};
+use crate::radius::request::{NasIdentity, RequestContent, SessionFacts, nas_attributes, session_attributes};
 use crate::radius::{Builder, TooLong};
 
 /// Acct-Status-Type.
@@ -46,11 +46,11 @@ pub struct Nas {
 }
 
 /// Builds an Accounting-Request. The error names the attribute that does not fit.
-pub fn content(nas: &Nas, request: &Request) -> Result<Content, TooLong> {
+pub fn build_accounting_request(nas: &Nas, request: &Request) -> Result<RequestContent, TooLong> {
     let mut packet = Builder::new(Code::ACCOUNTING_REQUEST, 0);
     write(&mut packet, nas, request);
     packet.fits()?;
-    Ok(Content::accounting(packet))
+    Ok(RequestContent::accounting(packet))
 }
 
 /// Whether the session can be reported as a tunnel link (RFC 2867).
@@ -128,7 +128,7 @@ fn write_session(packet: &mut Builder, nas: &Nas, status: u32, facts: &SessionFa
 
 /// Writes tagged attributes for the tunnel to the next LNS (RFC 2868 §3). The attributes of the LAC's tunnel
 /// have no tag.
-fn write_onward(packet: &mut Builder, onward: &Onward) {
+fn write_next_lns(packet: &mut Builder, onward: &Onward) {
     const TAG: u8 = 1;
     let endpoint = endpoint(&onward.endpoint).map(|endpoint| endpoint.ip().to_string());
     packet
@@ -143,7 +143,7 @@ fn write_onward(packet: &mut Builder, onward: &Onward) {
 
 fn write_subscriber(packet: &mut Builder, ppp: &PppRow, onward: Option<&Onward>) {
     if let Some(onward) = onward {
-        write_onward(packet, onward);
+        write_next_lns(packet, onward);
     }
     let identity = ppp.identity.clone().unwrap_or_default();
     let user = match identity.accounted_user.is_empty() {

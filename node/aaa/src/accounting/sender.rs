@@ -31,8 +31,8 @@ use holdfast_cluster::table::Owed;
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::TunnelId;
 
-use self::record_backoff::LeftOut;
-pub use self::record_backoff::{LEFT_OUT_MAX, Notice};
+use self::record_backoff::RecordBackoff;
+pub use self::record_backoff::{IGNORED_RECORD_TIMEOUT, IgnoredRecordWarning};
 
 mod acknowledgement;
 mod outcomes;
@@ -46,11 +46,11 @@ pub const WINDOW: usize = 64;
 pub const INTERIMS_MAX: usize = 65_536;
 
 /// Maximum records per acknowledgement command to the session table.
-const ACKNOWLEDGE_AT_ONCE: usize = 1_024;
+const ACKNOWLEDGE_BATCH_MAX: usize = 1_024;
 
 /// No further records are acknowledged while this many await the table's result. The limit is needed because
 /// acknowledgements take priority over the commands of calls.
-const ACKNOWLEDGING_MAX: usize = 4 * ACKNOWLEDGE_AT_ONCE;
+const ACKNOWLEDGING_MAX: usize = 4 * ACKNOWLEDGE_BATCH_MAX;
 
 /// How long a delivered record waits, so that it can be acknowledged in a batch.
 const ACKNOWLEDGE_DELAY: Duration = Duration::from_millis(200);
@@ -61,7 +61,7 @@ const RETRY_MAX: Duration = Duration::from_secs(30);
 
 /// Identifies a request when its outcome is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Key {
+pub enum RequestKey {
     /// A server group's Accounting-On, with a number that the sender assigns.
     On(u64),
     /// A Start or Stop, with its sequence number in the table's outbox.
@@ -110,7 +110,7 @@ pub enum Command {
     /// Send a request to a server group, and report the outcome to the sender.
     Send {
         /// Identifies the request when its outcome is reported.
-        key: Key,
+        key: RequestKey,
         /// Name of the server group.
         group: Arc<str>,
         /// The request to send.
@@ -122,7 +122,7 @@ pub enum Command {
 
 /// Event counts since the last call to [`Sender::take_tally`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Tally {
+pub struct DeliveryCounts {
     /// Starts and Stops that a server has confirmed.
     pub delivered: u64,
     /// Interims that a server has confirmed.
@@ -144,7 +144,7 @@ struct Record {
     group: Arc<str>,
     traffic: Option<Traffic>,
     /// Backoff state, if the servers have ignored this record while answering others.
-    left_out: Option<LeftOut>,
+    left_out: Option<RecordBackoff>,
     /// Whether the record is waiting for its backoff to expire.
     rests: bool,
 }
@@ -164,7 +164,7 @@ struct SessionQueue {
 
 #[derive(Debug, Default)]
 struct ServerGroup {
-    /// The pending Accounting-On: its number in [`Key::On`] and its event time.
+    /// The pending Accounting-On: its number in [`RequestKey::On`] and its event time.
     on: Option<(u64, u64)>,
     ready: BTreeSet<u64>,
     interims: BTreeSet<u64>,
@@ -172,11 +172,11 @@ struct ServerGroup {
     resting: BTreeSet<(Duration, u64)>,
     under_way: usize,
     answered_at: Option<Duration>,
-    silent: Option<Silence>,
+    silent: Option<GroupBackoff>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Silence {
+struct GroupBackoff {
     wait: Duration,
     until: Duration,
 }
@@ -189,15 +189,15 @@ pub struct Sender {
     groups: BTreeMap<Arc<str>, ServerGroup>,
     interims: BTreeMap<u64, (Arc<str>, Arc<Interim>)>,
     /// The server group and send time of each request in flight.
-    under_way: BTreeMap<Key, (Arc<str>, Duration)>,
+    under_way: BTreeMap<RequestKey, (Arc<str>, Duration)>,
     next_number: u64,
     /// Delivered records whose removal has not been proposed to the table yet.
     unasked: BTreeSet<u64>,
     unasked_since: Option<Duration>,
     /// Delivered records whose removal has been proposed.
     asked: BTreeSet<u64>,
-    tally: Tally,
-    notices: Vec<Notice>,
+    tally: DeliveryCounts,
+    notices: Vec<IgnoredRecordWarning>,
 }
 
 impl Sender {
@@ -218,7 +218,7 @@ impl Sender {
             return;
         }
         let Some(group) = group else {
-            return self.settle(now, sequence);
+            return self.queue_acknowledgement(now, sequence);
         };
         let (group, state) = self.group(group);
         if state.on.take().is_some() {
@@ -237,11 +237,11 @@ impl Sender {
         queue.records.insert(sequence);
         if let Some(number) = queue
             .interim
-            .filter(|number| !self.under_way.contains_key(&Key::Interim(*number)))
+            .filter(|number| !self.under_way.contains_key(&RequestKey::Interim(*number)))
         {
             self.drop_interim(number);
         }
-        self.refresh(&name);
+        self.advance_session_queue(&name);
     }
 
     /// Returns whether a record is a Stop that is waiting for its final counters.
@@ -261,7 +261,7 @@ impl Sender {
             record.traffic = Some(traffic);
         }
         let name = record.owed.session.acct_session_id.clone();
-        self.refresh(&name);
+        self.advance_session_queue(&name);
     }
 
     /// Like [`Self::finalize`], from the table's final record, whose time may have been corrected too.
@@ -283,7 +283,7 @@ impl Sender {
         let queue = self.queues.entry(name.clone()).or_default();
         match queue.interim {
             // The previous update is still in flight.
-            Some(number) if self.under_way.contains_key(&Key::Interim(number)) => {
+            Some(number) if self.under_way.contains_key(&RequestKey::Interim(number)) => {
                 self.tally.interims_dropped += 1;
             }
             Some(number) => {
@@ -292,7 +292,7 @@ impl Sender {
             }
             None if !has_room || !queue.records.is_empty() => {
                 self.tally.interims_dropped += 1;
-                self.forget_line(&name);
+                self.remove_queue_if_empty(&name);
             }
             None => {
                 self.next_number += 1;
@@ -354,18 +354,18 @@ impl Sender {
     }
 
     /// Returns and resets the event counts.
-    pub fn take_tally(&mut self) -> Tally {
+    pub fn take_tally(&mut self) -> DeliveryCounts {
         std::mem::take(&mut self.tally)
     }
 
     /// Takes the warnings about records that the servers keep ignoring.
-    pub fn take_notices(&mut self) -> Vec<Notice> {
+    pub fn take_notices(&mut self) -> Vec<IgnoredRecordWarning> {
         std::mem::take(&mut self.notices)
     }
 
     /// Returns the next action for the caller.
     pub fn poll_output(&mut self, now: Duration) -> Option<Command> {
-        self.wake(now);
+        self.requeue_due_records(now);
         if let Some(acknowledge) = self.acknowledge(now) {
             return Some(acknowledge);
         }
@@ -377,11 +377,11 @@ impl Sender {
         let group = self.groups.get_mut(&name).expect("it was just found");
         group.under_way += 1;
         match key {
-            Key::On(_) => {}
-            Key::Owed(sequence) => {
+            RequestKey::On(_) => {}
+            RequestKey::Owed(sequence) => {
                 group.ready.remove(&sequence);
             }
-            Key::Interim(number) => {
+            RequestKey::Interim(number) => {
                 group.interims.remove(&number);
             }
         }
@@ -404,7 +404,7 @@ impl Sender {
 }
 
 impl ServerGroup {
-    fn next(&self, now: Duration) -> Option<Key> {
+    fn next(&self, now: Duration) -> Option<RequestKey> {
         let room = match self.silent {
             Some(silence) if now < silence.until => 0,
             Some(_) => 1,
@@ -414,9 +414,9 @@ impl ServerGroup {
         if self.under_way >= room {
             return None;
         }
-        let on = self.on.map(|(number, _)| Key::On(number));
-        let owed = || self.ready.first().map(|sequence| Key::Owed(*sequence));
-        let interim = || self.interims.first().map(|number| Key::Interim(*number));
+        let on = self.on.map(|(number, _)| RequestKey::On(number));
+        let owed = || self.ready.first().map(|sequence| RequestKey::Owed(*sequence));
+        let interim = || self.interims.first().map(|number| RequestKey::Interim(*number));
         on.or_else(owed).or_else(interim)
     }
 
@@ -438,20 +438,20 @@ impl Sender {
         (name, group)
     }
 
-    fn request(&self, group: &str, key: Key) -> Request {
+    fn request(&self, group: &str, key: RequestKey) -> Request {
         match key {
-            Key::On(_) => Request::On {
+            RequestKey::On(_) => Request::On {
                 unix_s: self
                     .groups
                     .get(group)
                     .and_then(|group| group.on)
                     .map_or(0, |(_, unix_s)| unix_s),
             },
-            Key::Owed(sequence) => {
+            RequestKey::Owed(sequence) => {
                 let record = self.records.get(&sequence).expect("what is ready is there");
                 Request::Owed(record.owed.clone(), record.traffic)
             }
-            Key::Interim(number) => {
+            RequestKey::Interim(number) => {
                 let (_, interim) = self.interims.get(&number).expect("what waits is there");
                 Request::Interim(interim.clone())
             }
@@ -459,18 +459,18 @@ impl Sender {
     }
 
     /// Marks the first record of a session as ready, unless something blocks it.
-    fn refresh(&mut self, name: &str) {
+    fn advance_session_queue(&mut self, name: &str) {
         let Some(queue) = self.queues.get(name) else {
             return;
         };
         let Some(&head) = queue.records.first().filter(|_| queue.interim.is_none()) else {
-            return self.forget_line(name);
+            return self.remove_queue_if_empty(name);
         };
         let record = self
             .records
             .get(&head)
             .expect("a line names records that are there");
-        if record.is_complete() && !record.rests && !self.under_way.contains_key(&Key::Owed(head)) {
+        if record.is_complete() && !record.rests && !self.under_way.contains_key(&RequestKey::Owed(head)) {
             self.groups
                 .entry(record.group.clone())
                 .or_default()
@@ -479,7 +479,7 @@ impl Sender {
         }
     }
 
-    fn forget_line(&mut self, name: &str) {
+    fn remove_queue_if_empty(&mut self, name: &str) {
         let is_idle = |queue: &SessionQueue| queue.records.is_empty() && queue.interim.is_none();
         if self.queues.get(name).is_some_and(is_idle) {
             self.queues.remove(name);
@@ -500,7 +500,7 @@ impl Sender {
         if let Some(queue) = self.queues.get_mut(name) {
             queue.records.remove(&sequence);
         }
-        self.refresh(name);
+        self.advance_session_queue(name);
     }
 
     /// Drops a queued Interim-Update without sending it.
@@ -522,7 +522,7 @@ impl Sender {
         if let Some(queue) = self.queues.get_mut(name) {
             queue.interim = None;
         }
-        self.refresh(name);
+        self.advance_session_queue(name);
     }
 }
 

@@ -34,21 +34,21 @@ impl ErrorCause {
 
 /// Why a CoA or Disconnect request is answered with a NAK.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
+pub struct NakReason {
     /// The Error-Cause to send in the NAK.
     pub cause: ErrorCause,
     /// Explanation for the log. It names attributes, but never contains their values.
     pub why: String,
 }
 
-impl Refusal {
+impl NakReason {
     pub fn new(cause: ErrorCause, why: impl Into<String>) -> Self {
         let why = why.into();
         Self { cause, why }
     }
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for NakReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} (Error-Cause {})", self.why, self.cause.code())
     }
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn what_must_come_back_comes_back_in_order() {
+    fn reply_echoes_state_and_proxy_state_in_order() {
         let copied = [
             (33, b"one".to_vec()),
             (24, b"state".to_vec()),

@@ -6,7 +6,7 @@ use holdfast_dataplane::filter::{self, Action, Rule};
 use holdfast_lns::session_change::Change;
 use holdfast_lns::subscriber_profile::Service;
 
-use super::ack_nak::{ErrorCause, Refusal};
+use super::ack_nak::{ErrorCause, NakReason};
 use crate::Policies;
 use crate::filters::Scope;
 
@@ -19,21 +19,21 @@ const DENY_ALL: &str = "deny both ip from any to any";
 /// The directions and address families whose restrictions a request replaces. A list is empty if the request
 /// replaces all of those restrictions, or none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Replaced {
+pub struct ReplacedScopes {
     /// Scopes of the filters that the request names.
     pub filters: Vec<Scope>,
     /// Scopes of the Cisco access list entries in the request.
     pub rules: Vec<Scope>,
 }
 
-impl Replaced {
+impl ReplacedScopes {
     /// Adds those `current` filters and rules that the request does not replace to a completed `change`.
     pub fn keep_rest(
         &self,
         change: &mut Change,
         current: &Service,
         policies: &Policies,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), NakReason> {
         if let Some(filters) = change.filters.as_mut().filter(|_| !self.filters.is_empty()) {
             for name in &current.filters {
                 let (name, scope) = policies.resolve(name).unwrap_or((name, Scope::ALL));
@@ -43,11 +43,11 @@ impl Replaced {
             }
         }
         if let Some(rules) = change.rules.as_mut().filter(|_| !self.rules.is_empty()) {
-            self.keep_rules(rules, &current.rules);
+            self.merge_old_rules(rules, &current.rules);
             if rules.iter().map(String::len).sum::<usize>() > RULES_BYTES_MAX {
                 let why = "the session's access lists would be too long; send the lists of both \
                     directions, or use a [[filter]]";
-                return Err(Refusal::new(ErrorCause::ResourcesUnavailable, why));
+                return Err(NakReason::new(ErrorCause::ResourcesUnavailable, why));
             }
         }
         Ok(())
@@ -55,7 +55,7 @@ impl Replaced {
 
     /// Appends the old rules that still apply. The new lists decide all traffic in their scope and end with a
     /// permit-all rule, which the old rules replace.
-    fn keep_rules(&self, rules: &mut Vec<String>, old: &[String]) {
+    fn merge_old_rules(&self, rules: &mut Vec<String>, old: &[String]) {
         let Some(last) = old.last() else { return };
         rules.pop_if(|rule| rule == PERMIT_ALL);
         let is_replaced = |text: &&String| {
@@ -94,13 +94,17 @@ fn scope_of(rule: &Rule) -> Scope {
 mod tests {
     use holdfast_config::FilterConfig;
 
-    use super::super::change::of_coa;
+    use super::super::change::parse_coa;
     use super::*;
     use crate::radius::service::Context;
     use crate::radius::{Builder, Code, Packet};
 
     /// The session's filters and rules after a CoA-Request with these Cisco pairs.
-    fn after(filters: &[&str], rules: &[&str], pairs: &[&str]) -> (Option<Vec<String>>, Option<Vec<String>>) {
+    fn apply_coa(
+        filters: &[&str],
+        rules: &[&str],
+        pairs: &[&str],
+    ) -> (Option<Vec<String>>, Option<Vec<String>>) {
         let configured = ["garden", "mail"].map(|name| FilterConfig {
             name: name.to_owned(),
             rules: Vec::new(),
@@ -117,7 +121,7 @@ mod tests {
             policies: &policies,
             ..Context::default()
         };
-        let reading = of_coa(&Packet::parse(&bytes).expect("well-formed"), context);
+        let reading = parse_coa(&Packet::parse(&bytes).expect("well-formed"), context);
         let mut change = reading.change.expect("valid");
         policies.complete_change(&mut change).expect("known names");
         let owned = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect();
@@ -134,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_named_list_replaces_only_the_filters_of_its_own_traffic() {
+    fn named_acl_replaces_only_filters_in_its_scope() {
         for (current, pairs, expected) in [
             (
                 "garden.in",
@@ -149,7 +153,7 @@ mod tests {
             ("garden.in", &["subscriber:service-name=mail"], &["mail"]),
         ] {
             assert_eq!(
-                after(&[current], &[], pairs).0.expect("filters"),
+                apply_coa(&[current], &[], pairs).0.expect("filters"),
                 expected,
                 "{current} {pairs:?}"
             );
@@ -157,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_replace_only_the_rules_of_their_own_traffic() {
+    fn acl_entries_replace_only_rules_in_their_scope() {
         let (deny_in, deny_out) = ("deny in ip from any to any", "deny out ip from any to any");
         let permit_in = "permit in ip from any to 192.0.2.80";
         let out = ["ip:outacl#1=deny ip any any"];
@@ -177,7 +181,7 @@ mod tests {
             (&[], &[deny_out, PERMIT_ALL]),
         ] {
             assert_eq!(
-                after(&[], current, &out).1.expect("rules"),
+                apply_coa(&[], current, &out).1.expect("rules"),
                 expected,
                 "{current:?}"
             );

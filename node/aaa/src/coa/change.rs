@@ -9,14 +9,14 @@ use holdfast_config::radius_attributes::dictionary::{FRAMED_PROTOCOL_PPP, attrib
 use holdfast_config::radius_attributes::{Action, Service, Session};
 use holdfast_lns::session_change::Change;
 
-use super::ack_nak::{ErrorCause, Refusal};
-use super::acl_merge::Replaced;
+use super::ack_nak::{ErrorCause, NakReason};
+use super::acl_merge::ReplacedScopes;
 use super::immutable_attributes::{is_constant, is_repeatable};
-use super::session_match::identifies;
-use crate::radius::attribute_results::{Finding, Outcome};
+use super::session_match::is_identification_attribute;
+use crate::radius::attribute_results::{AttributeResult, Outcome};
 use crate::radius::items::{Item, items};
-use crate::radius::reply::{interim_interval, shorten, take_expiry};
-use crate::radius::service::{self, Context, Wanted};
+use crate::radius::reply::{interim_interval, merge_expiry, merge_timeout};
+use crate::radius::service::{self, Context, RequestedService};
 use crate::radius::{Attribute, Packet, WrongValue};
 
 /// Maximum Class attributes per session. A request with more is rejected.
@@ -27,22 +27,22 @@ const OTHER_SERVICE: &str = "must be Framed-User";
 
 /// A parsed CoA or Disconnect request.
 #[derive(Debug)]
-pub struct Reading<'a> {
+pub struct ParsedRequest<'a> {
     /// The requested change, or the reason to reject the request.
-    pub change: Result<Change, Refusal>,
+    pub change: Result<Change, NakReason>,
     /// The directions and address families that the request's access lists cover.
-    pub replaced: Replaced,
+    pub replaced: ReplacedScopes,
     /// The outcome of each attribute, except those that only identify the session.
-    pub findings: Vec<Finding<'a>>,
+    pub findings: Vec<AttributeResult<'a>>,
     /// The attributes that [`super::immutable_attributes::check`] must still compare with the session.
     pub repeated: Vec<Item<'a>>,
 }
 
 /// Parses the changes in a CoA-Request.
-pub fn of_coa<'a>(packet: &Packet<'a>, context: Context<'_>) -> Reading<'a> {
-    let (mut change, mut service) = (Change::default(), service::Draft::new(context));
+pub fn parse_coa<'a>(packet: &Packet<'a>, context: Context<'_>) -> ParsedRequest<'a> {
+    let (mut change, mut service) = (Change::default(), service::ServiceCollector::new(context));
     let mut repeated = Vec::new();
-    let mut findings = findings(packet, context, |place, item| {
+    let mut findings = collect_results(packet, context, |place, item| {
         match (service.take(place, item), item.action) {
             // Reject instead of ignoring, because an ACK would wrongly confirm the change.
             (Some(Outcome::Ignored(why)), Action::Service(Service::OptionalFilter)) => Outcome::Rejected(why),
@@ -53,27 +53,27 @@ pub fn of_coa<'a>(packet: &Packet<'a>, context: Context<'_>) -> Reading<'a> {
                 Outcome::Applied
             }
             (None, Action::Session(Session::Expiry)) => {
-                take_expiry(&mut change.expires_unix_s, &item.value, context.time.zone)
+                merge_expiry(&mut change.expires_unix_s, &item.value, context.time.zone)
                     .map_or_else(Outcome::rejected, |_| Outcome::Applied)
             }
             (None, Action::Session(kind)) => {
-                take(&mut change, &item.value, kind).unwrap_or_else(Outcome::rejected)
+                read_session_attribute(&mut change, &item.value, kind).unwrap_or_else(Outcome::rejected)
             }
             (None, _) => Outcome::Rejected(UNCHANGEABLE),
         }
     });
     let wanted = service.finish(&mut findings);
-    let replaced = replaced(&wanted, context);
+    let replaced = replaced_scopes(&wanted, context);
     let change = with_service(change, wanted);
-    let change = match refusal(&findings) {
+    let change = match first_rejection(&findings) {
         Some(refusal) => Err(refusal),
-        None if change.is_empty() && repeated.is_empty() => Err(Refusal::new(
+        None if change.is_empty() && repeated.is_empty() => Err(NakReason::new(
             ErrorCause::MissingAttribute,
             "the request has no attribute that changes the session",
         )),
         None => Ok(change),
     };
-    Reading {
+    ParsedRequest {
         change,
         replaced,
         findings,
@@ -83,13 +83,12 @@ pub fn of_coa<'a>(packet: &Packet<'a>, context: Context<'_>) -> Reading<'a> {
 
 /// Parses a Disconnect-Request. The only change that it can carry is new Class attributes for the Stop
 /// record.
-pub fn of_disconnect<'a>(packet: &Packet<'a>, context: Context<'_>) -> Reading<'a> {
+pub fn parse_disconnect<'a>(packet: &Packet<'a>, context: Context<'_>) -> ParsedRequest<'a> {
     let (mut change, mut repeated) = (Change::default(), Vec::new());
-    let findings = findings(packet, context, |_, item| {
+    let findings = collect_results(packet, context, |_, item| {
         match (item.whole.vendor, item.whole.kind) {
-            (None, attribute::CLASS) => {
-                take(&mut change, &item.value, Session::Class).unwrap_or_else(Outcome::rejected)
-            }
+            (None, attribute::CLASS) => read_session_attribute(&mut change, &item.value, Session::Class)
+                .unwrap_or_else(Outcome::rejected),
             (None, attribute::ACCT_TERMINATE_CAUSE) => Outcome::Applied,
             _ if is_repeatable(item) => {
                 repeated.push(item.clone());
@@ -98,21 +97,21 @@ pub fn of_disconnect<'a>(packet: &Packet<'a>, context: Context<'_>) -> Reading<'
             _ => Outcome::Rejected(UNCHANGEABLE),
         }
     });
-    let change = refusal(&findings).map_or(Ok(change), Err);
-    Reading {
+    let change = first_rejection(&findings).map_or(Ok(change), Err);
+    ParsedRequest {
         change,
-        replaced: Replaced::default(),
+        replaced: ReplacedScopes::default(),
         findings,
         repeated,
     }
 }
 
 /// Calls `take` for each attribute that requests a change, and collects the outcomes.
-fn findings<'a>(
+fn collect_results<'a>(
     packet: &Packet<'a>,
     context: Context<'_>,
     mut take: impl FnMut(usize, &Item<'a>) -> Outcome,
-) -> Vec<Finding<'a>> {
+) -> Vec<AttributeResult<'a>> {
     let changes_nothing = |item: &Item<'_>| {
         let is_of_the_packet = matches!(
             item.action,
@@ -121,9 +120,9 @@ fn findings<'a>(
         let is_standard = item.whole.vendor.is_none();
         is_of_the_packet
             || is_constant(item)
-            || (is_standard && (identifies(item.whole.kind) || item.whole.value.is_empty()))
+            || (is_standard && (is_identification_attribute(item.whole.kind) || item.whole.value.is_empty()))
     };
-    let finding = |(place, item): (usize, Item<'a>)| Finding {
+    let finding = |(place, item): (usize, Item<'a>)| AttributeResult {
         outcome: match context.settings.ignores(&item.name) {
             true => Outcome::IgnoredOnPurpose,
             false => take(place, &item),
@@ -136,7 +135,7 @@ fn findings<'a>(
 
 /// Returns the NAK reason for the first rejected attribute. Unknown policy and filter names are checked later
 /// by [`crate::Policies::complete_change`].
-fn refusal(findings: &[Finding<'_>]) -> Option<Refusal> {
+fn first_rejection(findings: &[AttributeResult<'_>]) -> Option<NakReason> {
     findings.iter().find_map(|finding| {
         let cause = match finding.outcome {
             Outcome::Rejected(UNCHANGEABLE) => ErrorCause::UnsupportedAttribute,
@@ -144,17 +143,21 @@ fn refusal(findings: &[Finding<'_>]) -> Option<Refusal> {
             Outcome::Rejected(_) => ErrorCause::InvalidAttributeValue,
             _ => return None,
         };
-        Some(Refusal::new(cause, finding.to_string()))
+        Some(NakReason::new(cause, finding.to_string()))
     })
 }
 
-fn take(change: &mut Change, a: &Attribute<'_>, kind: Session) -> Result<Outcome, WrongValue> {
+fn read_session_attribute(
+    change: &mut Change,
+    a: &Attribute<'_>,
+    kind: Session,
+) -> Result<Outcome, WrongValue> {
     match kind {
         Session::ServiceType if a.u32()? != service_type::FRAMED => return Err(a.wrong(OTHER_SERVICE)),
         Session::FramedProtocol if a.u32()? != FRAMED_PROTOCOL_PPP => return Err(a.wrong("must be PPP")),
         Session::ServiceType | Session::FramedProtocol => {}
-        Session::SessionTimeout => shorten(change.session_timeout_s.get_or_insert(0), a)?,
-        Session::IdleTimeout => shorten(change.idle_timeout_s.get_or_insert(0), a)?,
+        Session::SessionTimeout => merge_timeout(change.session_timeout_s.get_or_insert(0), a)?,
+        Session::IdleTimeout => merge_timeout(change.idle_timeout_s.get_or_insert(0), a)?,
         Session::InterimInterval => change.interim_interval_s = Some(interim_interval(a)?),
         Session::Class => {
             let classes = change.classes.get_or_insert_default();
@@ -168,11 +171,14 @@ fn take(change: &mut Change, a: &Attribute<'_>, kind: Session) -> Result<Outcome
     Ok(Outcome::Applied)
 }
 
-fn replaced(Wanted { service, lists, .. }: &Wanted, context: Context<'_>) -> Replaced {
+fn replaced_scopes(
+    RequestedService { service, lists, .. }: &RequestedService,
+    context: Context<'_>,
+) -> ReplacedScopes {
     // A QoS attribute replaces all filters with those of its policy.
     let names_policy = !service.policy.is_empty() || !service.policy_down.is_empty();
     let named = service.filters.iter().filter(|_| !names_policy);
-    Replaced {
+    ReplacedScopes {
         filters: named
             .filter_map(|name| Some(context.policies.resolve(name)?.1))
             .collect(),
@@ -182,9 +188,9 @@ fn replaced(Wanted { service, lists, .. }: &Wanted, context: Context<'_>) -> Rep
 
 fn with_service(
     change: Change,
-    Wanted {
+    RequestedService {
         service, up, down, ..
-    }: Wanted,
+    }: RequestedService,
 ) -> Change {
     let named = |policy: String| Some(policy).filter(|policy| !policy.is_empty());
     let listed = |list: Vec<String>| Some(list).filter(|list| !list.is_empty());
@@ -209,8 +215,8 @@ mod tests {
     use super::*;
     use crate::radius::Builder;
 
-    fn ask(
-        read: for<'a> fn(&Packet<'a>, Context<'_>) -> Reading<'a>,
+    fn parse_request(
+        read: for<'a> fn(&Packet<'a>, Context<'_>) -> ParsedRequest<'a>,
         fill: impl FnOnce(&mut Builder),
     ) -> Result<Change, ErrorCause> {
         let mut builder = Builder::new(Code::COA_REQUEST, 1);
@@ -229,7 +235,7 @@ mod tests {
     }
 
     fn coa(fill: impl FnOnce(&mut Builder)) -> Result<Change, ErrorCause> {
-        ask(of_coa, fill)
+        parse_request(parse_coa, fill)
     }
 
     fn rates(up: u64, down: u64) -> Change {
@@ -244,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn every_attribute_that_can_change() {
+    fn all_changeable_attributes_are_parsed() {
         let change = coa(|b| {
             b.u32(27, 3600).u32(28, 0).u32(85, 5).u32(6, 2).u32(7, 1);
             b.octets(25, b"gold")
@@ -268,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn rates_in_every_form() {
+    fn rate_limits_are_parsed_from_all_vendor_formats() {
         let million = 1_000_000;
         assert_eq!(
             coa(|b| _ = b.text(11, "20M/5M")),
@@ -288,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn filters_in_the_words_of_vendors() {
+    fn vendor_filter_attributes_are_parsed() {
         let filters = |change: Result<Change, _>| change.map(|change| change.filters);
         let garden = Ok(Some(vec!["garden".to_owned()]));
         assert_eq!(
@@ -308,7 +314,7 @@ mod tests {
 
     /// A request with one valid and one unknown attribute changes nothing.
     #[test]
-    fn s_158_one_unknown_attribute_refuses_all() {
+    fn s_158_one_unknown_attribute_rejects_the_whole_request() {
         let unknown = Err(ErrorCause::UnsupportedAttribute);
         assert_eq!(coa(|b| _ = b.u32(27, 60).octets(200, b"x")), unknown);
         assert_eq!(coa(|b| _ = b.octets(200, b"x").u32(27, 60)), unknown);
@@ -333,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn cisco_access_lists() {
+    fn cisco_access_lists_are_parsed() {
         let named = coa(|b| _ = b.vendor(9, 1, b"ip:inacl=garden")).expect("a name");
         assert_eq!(
             (named.filters, named.rules),
@@ -352,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn an_attribute_that_is_ignored_on_purpose_refuses_nothing() {
+    fn attribute_configured_as_ignored_causes_no_nak() {
         let settings = holdfast_config::AttributeSettings {
             ignored: vec!["Framed-Pool".parse().expect("a name")],
             rates: Vec::new(),
@@ -365,7 +371,7 @@ mod tests {
         builder.text(1, "bob").text(88, "other-pool").text(25, "gold");
         let octets = builder.finish_request(b"s").expect("it fits");
         let packet = Packet::parse(&octets).expect("well-formed");
-        for read in [of_coa, of_disconnect] {
+        for read in [parse_coa, parse_disconnect] {
             let classes = read(&packet, context).change.map(|change| change.classes);
             assert_eq!(classes, Ok(Some(vec![b"gold".to_vec()])));
         }
@@ -380,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_meant() {
+    fn invalid_requests_get_the_matching_error_cause() {
         let wrong = Err(ErrorCause::InvalidAttributeValue);
         assert_eq!(coa(|b| _ = b.octets(27, &[1])), wrong);
         assert_eq!(coa(|b| _ = b.u32(7, 2)), wrong);
@@ -398,8 +404,8 @@ mod tests {
     }
 
     #[test]
-    fn a_disconnect_names_a_session_and_at_most_classes() {
-        let ask = |fill: fn(&mut Builder)| ask(of_disconnect, fill);
+    fn disconnect_request_can_change_only_class() {
+        let ask = |fill: fn(&mut Builder)| parse_request(parse_disconnect, fill);
         assert_eq!(ask(|b| _ = b.u32(49, 6).text(18, "bye")), Ok(Change::default()));
         let classes = ask(|b| _ = b.text(25, "last")).map(|change| change.classes);
         assert_eq!(classes, Ok(Some(vec![b"last".to_vec()])));

@@ -15,9 +15,9 @@ use holdfast_lns::subscriber_profile::{PrefixAssignment, Profile, Route};
 use holdfast_lns::{ipv6, rows};
 use ipnet::{Ipv4Net, Ipv6Net};
 
-use crate::radius::attribute_results::{Finding, Outcome};
+use crate::radius::attribute_results::{AttributeResult, Outcome};
 use crate::radius::items::Item;
-use crate::radius::reply::addresses::Network;
+use crate::radius::reply::addresses::AddressCollector;
 use crate::radius::reply::mppe::{ALLOWED, REQUIRED, TYPE_128};
 use crate::radius::{Packet, unsupported};
 
@@ -26,7 +26,7 @@ const NO_EFFECT: &str = "has no effect on this session, and the request changes 
 
 /// The result of comparing an attribute with the session's current value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Relation {
+enum Comparison {
     Same,
     /// The attribute would have no effect at login either. If the request changes nothing else, an ACK would
     /// wrongly confirm a change.
@@ -35,7 +35,7 @@ enum Relation {
 }
 
 /// The session that a request is compared with.
-struct Current<'c> {
+struct CurrentSession<'c> {
     config: &'c Config,
     row: &'c SessionRow,
     ppp: &'c PppRow,
@@ -73,53 +73,54 @@ pub fn check<'a>(
     has_effect: bool,
     row: &SessionRow,
     config: &Config,
-) -> Option<Finding<'a>> {
+) -> Option<AttributeResult<'a>> {
     let not_open = PppRow::default();
     let ppp = row.ppp.as_ref().unwrap_or(&not_open);
-    let current = Current {
+    let current = CurrentSession {
         config,
         row,
         ppp,
         request,
     };
     repeated.iter().find_map(|item| {
-        let why = match current.relation(item) {
-            Relation::Different => DIFFERENT,
-            Relation::NoEffect if !has_effect => NO_EFFECT,
-            Relation::NoEffect | Relation::Same => return None,
+        let why = match current.compare(item) {
+            Comparison::Different => DIFFERENT,
+            Comparison::NoEffect if !has_effect => NO_EFFECT,
+            Comparison::NoEffect | Comparison::Same => return None,
         };
-        Some(Finding {
+        Some(AttributeResult {
             item: item.clone(),
             outcome: Outcome::Rejected(why),
         })
     })
 }
 
-fn same_if(is_same: bool) -> Relation {
+fn same_if(is_same: bool) -> Comparison {
     if is_same {
-        Relation::Same
+        Comparison::Same
     } else {
-        Relation::Different
+        Comparison::Different
     }
 }
 
-impl Current<'_> {
-    fn relation(&self, item: &Item<'_>) -> Relation {
+impl CurrentSession<'_> {
+    fn compare(&self, item: &Item<'_>) -> Comparison {
         let (ppp, a) = (self.ppp, &item.value);
         let number = a.u32().ok();
         match item.action {
             Action::Network(Kind::Pool { is_standard: false })
                 if self.request.first(attribute::FRAMED_POOL).is_some() =>
             {
-                Relation::NoEffect
+                Comparison::NoEffect
             }
-            Action::Network(Kind::Pool { .. }) => {
-                a.text().map_or(Relation::Different, |name| self.pool(name))
-            }
-            Action::Network(Kind::Netmask) => a.ipv4().map_or(Relation::Different, |mask| self.netmask(mask)),
-            Action::Network(kind) => {
-                Network::read_alone(item, kind).map_or(Relation::Different, |wanted| self.network(&wanted))
-            }
+            Action::Network(Kind::Pool { .. }) => a
+                .text()
+                .map_or(Comparison::Different, |name| self.compare_pool(name)),
+            Action::Network(Kind::Netmask) => a
+                .ipv4()
+                .map_or(Comparison::Different, |mask| self.compare_netmask(mask)),
+            Action::Network(kind) => AddressCollector::profile_from_attribute(item, kind)
+                .map_or(Comparison::Different, |wanted| self.compare_network(&wanted)),
             Action::Mppe(Mppe::Policy) => {
                 same_if(number == Some(ALLOWED) || (number == Some(REQUIRED) && mppe::is_on(ppp)))
             }
@@ -135,8 +136,8 @@ impl Current<'_> {
                     ),
             ),
             // An unsupported attribute with a neutral value, such as a quota of 0. No session has a quota.
-            Action::Unsupported(_) => Relation::Same,
-            _ => Relation::NoEffect,
+            Action::Unsupported(_) => Comparison::Same,
+            _ => Comparison::NoEffect,
         }
     }
 
@@ -156,11 +157,11 @@ impl Current<'_> {
         self.config.pools.iter().any(|pool| self.is_in(pool))
     }
 
-    fn pool(&self, name: &str) -> Relation {
+    fn compare_pool(&self, name: &str) -> Comparison {
         let config = self.config;
         let overflow = std::iter::successors(config.pool(name), |pool| config.pool(pool.next.as_ref()?));
         if overflow.take(config.pools.len()).any(|pool| self.is_in(pool)) {
-            return Relation::Same;
+            return Comparison::Same;
         }
         // A fixed address takes precedence over a pool name. A pool address in the request only identifies
         // the session.
@@ -170,18 +171,18 @@ impl Current<'_> {
             .and_then(|a| a.ipv4().ok());
         let is_fixed = named.is_some() && named == self.address() && !self.is_in_any_pool();
         if is_fixed || !config.login.ipv4 {
-            Relation::NoEffect
+            Comparison::NoEffect
         } else {
-            Relation::Different
+            Comparison::Different
         }
     }
 
-    fn netmask(&self, mask: Ipv4Addr) -> Relation {
+    fn compare_netmask(&self, mask: Ipv4Addr) -> Comparison {
         let Some(address) = self.address() else {
-            return Relation::NoEffect;
+            return Comparison::NoEffect;
         };
         let Ok(net) = Ipv4Net::with_netmask(address, mask) else {
-            return Relation::Different;
+            return Comparison::Different;
         };
         let would_be_routed = match self.config.login.netmask_routes {
             Some(NetmaskRoutes::All) => true,
@@ -190,21 +191,21 @@ impl Current<'_> {
         };
         match () {
             // Accounting reports this mask for every session.
-            () if mask == Ipv4Addr::BROADCAST => Relation::NoEffect,
-            () if self.ppp.routes.contains(&grant_row::prefix(net.into())) => Relation::Same,
-            () if would_be_routed && !self.is_in_any_pool() => Relation::Different,
-            () => Relation::NoEffect,
+            () if mask == Ipv4Addr::BROADCAST => Comparison::NoEffect,
+            () if self.ppp.routes.contains(&grant_row::prefix(net.into())) => Comparison::Same,
+            () if would_be_routed && !self.is_in_any_pool() => Comparison::Different,
+            () => Comparison::NoEffect,
         }
     }
 
     /// Compares the session with a profile that one attribute has set.
-    fn network(&self, wanted: &Profile) -> Relation {
-        let (ppp, servers) = (self.ppp, rows::name_servers(self.row));
+    fn compare_network(&self, wanted: &Profile) -> Comparison {
+        let (ppp, servers) = (self.ppp, rows::dns_servers(self.row));
         let has_ipv6 = wanted.link_prefix.is_some()
             || wanted.delegated_prefix.is_some()
             || wanted.routes.iter().any(|route| route.net.addr().is_ipv6());
         if has_ipv6 && !self.config.login.ipv6 {
-            return Relation::NoEffect;
+            return Comparison::NoEffect;
         }
         same_if(
             wanted.routes.iter().all(|route| self.has_route(route))
@@ -239,7 +240,7 @@ impl Current<'_> {
         own: &Option<Prefix>,
         of_pool: fn(&PoolConfig) -> &[Ipv6Net],
     ) -> bool {
-        match (wanted, ipv6::net(own.as_ref())) {
+        match (wanted, ipv6::to_ipv6_net(own.as_ref())) {
             (None, _) => true,
             (Some(_), None) => false,
             (Some(PrefixAssignment::Fixed(net)), Some(own)) => *net == own,
@@ -267,7 +268,7 @@ mod tests {
     use std::path::Path;
 
     use super::*;
-    use crate::coa::change::of_coa;
+    use crate::coa::change::parse_coa;
     use crate::radius::service::Context;
     use crate::radius::{Builder, Code};
 
@@ -297,14 +298,14 @@ mod tests {
         fill(&mut builder);
         let bytes = builder.finish_request(b"s").expect("it fits");
         let packet = Packet::parse(&bytes).expect("well-formed");
-        let reading = of_coa(&packet, Context::default());
+        let reading = parse_coa(&packet, Context::default());
         reading.change.is_ok_and(|change| {
             check(&packet, &reading.repeated, !change.is_empty(), &row, &config).is_none()
         })
     }
 
     #[test]
-    fn the_value_that_the_session_has_is_accepted_and_another_is_not() {
+    fn current_value_is_accepted_and_different_value_is_rejected() {
         let cases: [(u8, &[u8], &[u8]); 8] = [
             (88, b"homes", b"unpaid"),
             (88, b"full", b"unknown"),
@@ -334,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn an_attribute_without_effect_is_accepted_only_beside_a_change() {
+    fn attribute_without_effect_is_accepted_only_with_another_change() {
         let cases: [(u8, &[u8]); 3] = [(88, b"homes"), (9, &[255, 255, 255, 0]), (13, &[0, 0, 0, 1])];
         for (kind, value) in cases {
             assert!(

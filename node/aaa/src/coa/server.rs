@@ -22,7 +22,7 @@ use std::time::Duration;
 use holdfast_config::Secret;
 use holdfast_config::radius_attributes::dictionary::{Code, attribute};
 use holdfast_config::sections::coa::Policy;
-use holdfast_lns::coa_replay::Mark;
+use holdfast_lns::coa_replay::CoaRequestId;
 
 use super::ack_nak::{self, ErrorCause};
 use crate::radius::authenticator::has_message_authenticator;
@@ -31,7 +31,7 @@ use crate::radius::{Packet, verify_request};
 /// Maximum requests in the duplicate cache, at about 300 bytes each. Further requests are rejected until
 /// earlier ones expire. The limit allows one change for each of 200,000 subscribers within a five-minute
 /// window.
-pub const REMEMBERED_MAX: usize = 262_144;
+pub const DUPLICATE_CACHE_MAX: usize = 262_144;
 
 /// How much older than its target session a request may appear. This covers the one-second resolution of
 /// Event-Timestamp, one step of table time, and the lag of table time after a leader change.
@@ -39,7 +39,7 @@ const AGE_TOLERANCE: Duration = Duration::from_secs(5);
 
 /// Why a packet is dropped without an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
-pub enum Dropped {
+pub enum CoaDropReason {
     /// The source address matches no configured client.
     #[error("the source address matches no [[coa_client]]")]
     UnknownClient,
@@ -68,21 +68,21 @@ pub enum Dropped {
 
 /// What the caller must do with a received packet.
 #[derive(Debug)]
-pub enum Arrival {
+pub enum CoaAction {
     /// Drop the packet without a reply.
-    Drop(Dropped),
+    Drop(CoaDropReason),
     /// The request is a duplicate. Send this cached reply.
     Again(Arc<[u8]>),
     /// The duplicate cache is full. Send this NAK, which is not cached.
     Full(Vec<u8>),
-    /// Execute the request, and pass its outcome to [`Server::answer`].
+    /// Execute the request, and pass its outcome to [`Server::handle_request`].
     Work(Request),
 }
 
 /// An authenticated CoA or Disconnect request.
 #[derive(Debug)]
 pub struct Request {
-    key: Key,
+    key: CacheKey,
     /// The Event-Timestamp in seconds since 1970, if the request has one.
     made_at: Option<u64>,
     octets: Vec<u8>,
@@ -93,7 +93,7 @@ pub struct Request {
 impl Request {
     /// Records that the request is being sent to the session's owner. From now on, it can take effect at any
     /// time.
-    pub fn note_passed_on(&mut self) {
+    pub fn mark_sent_to_owner(&mut self) {
         self.was_passed_on = true;
     }
 
@@ -119,9 +119,9 @@ impl Request {
 
     /// Returns a cluster-wide identifier of the request for replay detection, or `None` if the request has no
     /// Event-Timestamp.
-    pub fn mark(&self) -> Option<Mark> {
+    pub fn mark(&self) -> Option<CoaRequestId> {
         let made_at = u32::try_from(self.made_at?).ok()?;
-        Some(Mark::new(made_at, self.key.authenticator))
+        Some(CoaRequestId::new(made_at, self.key.authenticator))
     }
 
     /// Returns whether the request predates a session, and so cannot refer to it. `session_age` is in table
@@ -138,7 +138,7 @@ impl Request {
 
 /// Identifies a request in the duplicate cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Key {
+struct CacheKey {
     address: IpAddr,
     /// The source port, or 0 if the request has an Event-Timestamp.
     port: u16,
@@ -156,9 +156,9 @@ enum Progress {
 /// Authenticates CoA and Disconnect requests, and caches their replies for duplicates.
 #[derive(Debug, Default)]
 pub struct Server {
-    remembered: HashMap<Key, Progress>,
+    remembered: HashMap<CacheKey, Progress>,
     /// Cache entries by expiry time. The counter distinguishes entries that expire at the same time.
-    forget: BTreeMap<(Duration, u64), Key>,
+    forget: BTreeMap<(Duration, u64), CacheKey>,
     next: u64,
 }
 
@@ -171,50 +171,50 @@ impl Server {
         unix_s: u64,
         from: SocketAddr,
         datagram: &[u8],
-    ) -> Arrival {
+    ) -> CoaAction {
         self.expire(now);
-        match verified(policy, unix_s, from, datagram) {
-            Err(why) => Arrival::Drop(why),
-            Ok((request, keep)) => self.heard(now + keep, request),
+        match authenticate(policy, unix_s, from, datagram) {
+            Err(why) => CoaAction::Drop(why),
+            Ok((request, keep)) => self.deduplicate(now + keep, request),
         }
     }
 
-    fn heard(&mut self, until: Duration, mut request: Request) -> Arrival {
+    fn deduplicate(&mut self, until: Duration, mut request: Request) -> CoaAction {
         match self.remembered.get(&request.key) {
-            Some(Progress::Answered(answer)) => return Arrival::Again(answer.clone()),
-            Some(Progress::Running) => return Arrival::Drop(Dropped::UnderWay),
+            Some(Progress::Answered(answer)) => return CoaAction::Again(answer.clone()),
+            Some(Progress::Running) => return CoaAction::Drop(CoaDropReason::UnderWay),
             Some(&Progress::Unanswered { was_passed_on }) => {
                 request.was_passed_on = was_passed_on;
-                self.note(&request, Progress::Running);
-                return Arrival::Work(request);
+                self.set_progress(&request, Progress::Running);
+                return CoaAction::Work(request);
             }
             None => {}
         }
-        if self.remembered.len() >= REMEMBERED_MAX {
+        if self.remembered.len() >= DUPLICATE_CACHE_MAX {
             let refused = request.encode(Err(ErrorCause::ResourcesUnavailable));
-            return refused.map_or(Arrival::Drop(Dropped::Malformed), Arrival::Full);
+            return refused.map_or(CoaAction::Drop(CoaDropReason::Malformed), CoaAction::Full);
         }
         self.remembered.insert(request.key, Progress::Running);
         self.forget.insert((until, self.next), request.key);
         self.next += 1;
-        Arrival::Work(request)
+        CoaAction::Work(request)
     }
 
     /// Encodes the reply to a request, and caches it for duplicates. Returns `None` if the attributes that
     /// must be echoed do not fit into a packet.
     pub fn answer(&mut self, request: &Request, outcome: Result<(), ErrorCause>) -> Option<Arc<[u8]>> {
         let answer: Arc<[u8]> = request.encode(outcome)?.into();
-        self.note(request, Progress::Answered(answer.clone()));
+        self.set_progress(request, Progress::Answered(answer.clone()));
         Some(answer)
     }
 
     /// Records that the outcome of a request is unknown, so that a retransmission is executed again.
     pub fn leave_unanswered(&mut self, request: &Request) {
         let was_passed_on = request.was_passed_on;
-        self.note(request, Progress::Unanswered { was_passed_on });
+        self.set_progress(request, Progress::Unanswered { was_passed_on });
     }
 
-    fn note(&mut self, request: &Request, progress: Progress) {
+    fn set_progress(&mut self, request: &Request, progress: Progress) {
         if let Some(remembered) = self.remembered.get_mut(&request.key) {
             *remembered = progress;
         }
@@ -234,34 +234,36 @@ impl Server {
 
 /// Authenticates a request. Also returns how long it must stay cached, because a replay would pass the
 /// timestamp check.
-fn verified(
+fn authenticate(
     policy: &Policy,
     unix_s: u64,
     from: SocketAddr,
     datagram: &[u8],
-) -> Result<(Request, Duration), Dropped> {
-    let client = policy.client(from.ip()).ok_or(Dropped::UnknownClient)?;
-    let code = Packet::parse(datagram).map_err(|_| Dropped::Malformed)?.code();
+) -> Result<(Request, Duration), CoaDropReason> {
+    let client = policy.client(from.ip()).ok_or(CoaDropReason::UnknownClient)?;
+    let code = Packet::parse(datagram)
+        .map_err(|_| CoaDropReason::Malformed)?
+        .code();
     if !matches!(code, Code::COA_REQUEST | Code::DISCONNECT_REQUEST) {
-        return Err(Dropped::Malformed);
+        return Err(CoaDropReason::Malformed);
     }
-    let packet = verify_request(datagram, client.secret.expose()).map_err(|_| Dropped::Unverified)?;
+    let packet = verify_request(datagram, client.secret.expose()).map_err(|_| CoaDropReason::Unverified)?;
     if policy.require_message_authenticator && !has_message_authenticator(&packet) {
-        return Err(Dropped::MessageAuthenticatorMissing);
+        return Err(CoaDropReason::MessageAuthenticatorMissing);
     }
     let made_at = event_timestamp(&packet)?;
     if made_at.is_none() && policy.require_event_timestamp {
-        return Err(Dropped::TimestampMissing);
+        return Err(CoaDropReason::TimestampMissing);
     }
     let keep = match made_at {
         None => policy.window,
         Some(made_at) if made_at.abs_diff(unix_s) > policy.window.as_secs() => {
-            return Err(Dropped::OutOfWindow);
+            return Err(CoaDropReason::OutOfWindow);
         }
         // A timestamp from a client whose clock is ahead stays within the window longer.
         Some(made_at) => policy.window + Duration::from_secs(made_at.saturating_sub(unix_s) + 1),
     };
-    let key = Key {
+    let key = CacheKey {
         address: from.ip().to_canonical(),
         port: if made_at.is_some() { 0 } else { from.port() },
         id: packet.id(),
@@ -278,15 +280,15 @@ fn verified(
 }
 
 /// Parses the Event-Timestamp, in seconds since 1970.
-fn event_timestamp(packet: &Packet<'_>) -> Result<Option<u64>, Dropped> {
+fn event_timestamp(packet: &Packet<'_>) -> Result<Option<u64>, CoaDropReason> {
     let mut all = packet.all(attribute::EVENT_TIMESTAMP);
     match (all.next(), all.next()) {
         (None, _) => Ok(None),
         (Some(a), None) => a
             .u32()
             .map(|made_at| Some(u64::from(made_at)))
-            .map_err(|_| Dropped::TimestampMissing),
-        (Some(_), Some(_)) => Err(Dropped::TimestampMissing),
+            .map_err(|_| CoaDropReason::TimestampMissing),
+        (Some(_), Some(_)) => Err(CoaDropReason::TimestampMissing),
     }
 }
 
@@ -331,9 +333,14 @@ mod tests {
         request(id, |b| _ = b.u32(55, at as u32))
     }
 
-    fn dropped(server: &mut Server, policy: &Policy, from: SocketAddr, octets: &[u8]) -> Option<Dropped> {
+    fn dropped(
+        server: &mut Server,
+        policy: &Policy,
+        from: SocketAddr,
+        octets: &[u8],
+    ) -> Option<CoaDropReason> {
         match server.handle_input(policy, NOW, UNIX, from, octets) {
-            Arrival::Drop(why) => Some(why),
+            CoaAction::Drop(why) => Some(why),
             _ => None,
         }
     }
@@ -343,13 +350,13 @@ mod tests {
         use ErrorCause::{ResourcesUnavailable as Busy, SessionContextNotFound as NotFound};
         let mut server = Server::default();
         let mut copy = |is_passed_on| {
-            let Arrival::Work(mut request) =
+            let CoaAction::Work(mut request) =
                 server.handle_input(&policy(), NOW, UNIX, from(5), &stamped(1, UNIX))
             else {
                 panic!("an unanswered request is processed again");
             };
             if is_passed_on {
-                request.note_passed_on();
+                request.mark_sent_to_owner();
             }
             server.leave_unanswered(&request);
             [Busy, NotFound].map(|cause| request.reply_to_refusal(cause))
@@ -360,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_heard() {
+    fn only_authenticated_requests_from_known_clients_are_accepted() {
         let mut server = Server::default();
         let mut ask =
             |policy: &Policy, from: SocketAddr, octets: &[u8]| dropped(&mut server, policy, from, octets);
@@ -368,14 +375,14 @@ mod tests {
         let good = stamped(1, UNIX);
         assert_eq!(
             ask(&plain, ([192, 0, 2, 1], 5).into(), &good),
-            Some(Dropped::UnknownClient)
+            Some(CoaDropReason::UnknownClient)
         );
         // This address belongs to a client with a different secret.
         assert_eq!(
             ask(&plain, ([10, 0, 0, 6], 5).into(), &good),
-            Some(Dropped::Unverified)
+            Some(CoaDropReason::Unverified)
         );
-        assert_eq!(ask(&plain, from(5), &good[..19]), Some(Dropped::Malformed));
+        assert_eq!(ask(&plain, from(5), &good[..19]), Some(CoaDropReason::Malformed));
         let mut forged = good.clone();
         forged[21] ^= 1;
         assert!(ask(&plain, from(5), &forged).is_some());
@@ -384,23 +391,26 @@ mod tests {
             .finish_request(SECRET);
         assert_eq!(
             ask(&plain, from(5), &accounting.expect("it fits")),
-            Some(Dropped::Malformed)
+            Some(CoaDropReason::Malformed)
         );
         let unsigned = request(2, |b| _ = b.octets(80, &[0; 16]).u32(55, UNIX as u32));
-        assert_eq!(ask(&plain, from(5), &unsigned), Some(Dropped::Unverified));
+        assert_eq!(ask(&plain, from(5), &unsigned), Some(CoaDropReason::Unverified));
         assert_eq!(
             ask(&plain, from(5), &request(3, |_| ())),
-            Some(Dropped::TimestampMissing)
+            Some(CoaDropReason::TimestampMissing)
         );
         let twice = request(4, |b| _ = b.u32(55, UNIX as u32).u32(55, UNIX as u32));
-        assert_eq!(ask(&plain, from(5), &twice), Some(Dropped::TimestampMissing));
+        assert_eq!(
+            ask(&plain, from(5), &twice),
+            Some(CoaDropReason::TimestampMissing)
+        );
         let strict = Policy {
             require_message_authenticator: true,
             ..policy()
         };
         assert_eq!(
             ask(&strict, from(5), &good),
-            Some(Dropped::MessageAuthenticatorMissing)
+            Some(CoaDropReason::MessageAuthenticatorMissing)
         );
         let signed = request(5, |b| _ = b.message_authenticator().u32(55, UNIX as u32));
         assert_eq!(ask(&strict, from(5), &signed), None);
@@ -419,31 +429,34 @@ mod tests {
         for at in [UNIX - 600, UNIX - 301, UNIX + 301] {
             assert_eq!(
                 dropped(&mut server, &policy, from(5), &stamped(1, at)),
-                Some(Dropped::OutOfWindow)
+                Some(CoaDropReason::OutOfWindow)
             );
         }
         let octets = stamped(1, UNIX - 300);
-        let Arrival::Work(first) = server.handle_input(&policy, NOW, UNIX, from(5), &octets) else {
+        let CoaAction::Work(first) = server.handle_input(&policy, NOW, UNIX, from(5), &octets) else {
             panic!("it is heard")
         };
         assert_eq!(
             dropped(&mut server, &policy, from(5), &octets),
-            Some(Dropped::UnderWay)
+            Some(CoaDropReason::UnderWay)
         );
         let answer = server.answer(&first, Ok(())).expect("it fits");
         assert_eq!(answer[0], Code::DISCONNECT_ACK.0);
         for port in [5, 6] {
-            let Arrival::Again(again) = server.handle_input(&policy, NOW, UNIX, from(port), &octets) else {
+            let CoaAction::Again(again) = server.handle_input(&policy, NOW, UNIX, from(port), &octets) else {
                 panic!("it was here, from whichever port")
             };
             assert_eq!(again, answer);
         }
         let other = server.handle_input(&policy, NOW, UNIX, from(5), &stamped(2, UNIX));
-        assert!(matches!(other, Arrival::Work(_)), "another id is another request");
+        assert!(
+            matches!(other, CoaAction::Work(_)),
+            "another id is another request"
+        );
     }
 
     #[test]
-    fn remembered_for_as_long_as_it_could_be_believed() {
+    fn request_is_cached_while_its_timestamp_is_valid() {
         let mut server = Server::default();
         let policy = policy();
         // The client's clock is five minutes ahead, so the timestamp stays valid for ten minutes.
@@ -452,15 +465,15 @@ mod tests {
             let after_s = Duration::from_secs(after);
             server.handle_input(&policy, NOW + after_s, UNIX + after, from(5), &octets)
         };
-        assert!(matches!(ask(0), Arrival::Work(_)));
-        assert!(matches!(ask(301), Arrival::Drop(Dropped::UnderWay)));
-        assert!(matches!(ask(600), Arrival::Drop(Dropped::UnderWay)));
-        assert!(matches!(ask(601), Arrival::Drop(Dropped::OutOfWindow)));
+        assert!(matches!(ask(0), CoaAction::Work(_)));
+        assert!(matches!(ask(301), CoaAction::Drop(CoaDropReason::UnderWay)));
+        assert!(matches!(ask(600), CoaAction::Drop(CoaDropReason::UnderWay)));
+        assert!(matches!(ask(601), CoaAction::Drop(CoaDropReason::OutOfWindow)));
         assert_eq!(server.remembered(), 0);
     }
 
     #[test]
-    fn without_a_timestamp_the_port_counts() {
+    fn source_port_distinguishes_requests_without_a_timestamp() {
         let mut server = Server::default();
         let lenient = Policy {
             require_event_timestamp: false,
@@ -469,19 +482,19 @@ mod tests {
         let octets = request(1, |_| ());
         for port in [5, 6] {
             let arrival = server.handle_input(&lenient, NOW, UNIX, from(port), &octets);
-            assert!(matches!(arrival, Arrival::Work(_)));
+            assert!(matches!(arrival, CoaAction::Work(_)));
         }
         let later = NOW + lenient.window;
         let arrival = server.handle_input(&lenient, later, UNIX + 300, from(5), &octets);
-        assert!(matches!(arrival, Arrival::Work(_)), "forgotten");
+        assert!(matches!(arrival, CoaAction::Work(_)), "forgotten");
     }
 
     #[test]
-    fn s_157_a_session_that_began_later_is_not_meant() {
+    fn s_157_request_does_not_apply_to_a_later_session() {
         let mut server = Server::default();
         let mut ask =
             |policy: &Policy, octets: &[u8]| match server.handle_input(policy, NOW, UNIX, from(5), octets) {
-                Arrival::Work(request) => request,
+                CoaAction::Work(request) => request,
                 other => panic!("{other:?}"),
             };
         let policy = policy();
@@ -503,15 +516,15 @@ mod tests {
     }
 
     #[test]
-    fn what_is_remembered_is_bounded() {
+    fn duplicate_cache_is_bounded() {
         let mut server = Server::default();
         let policy = policy();
-        for number in 0..=REMEMBERED_MAX {
+        for number in 0..=DUPLICATE_CACHE_MAX {
             let octets = request(1, |b| _ = b.u32(55, UNIX as u32).u32(5, number as u32));
             match server.handle_input(&policy, NOW, UNIX, from(5), &octets) {
-                Arrival::Work(_) => assert!(number < REMEMBERED_MAX),
-                Arrival::Full(nak) => {
-                    assert_eq!(number, REMEMBERED_MAX);
+                CoaAction::Work(_) => assert!(number < DUPLICATE_CACHE_MAX),
+                CoaAction::Full(nak) => {
+                    assert_eq!(number, DUPLICATE_CACHE_MAX);
                     assert_eq!(nak[0], Code::DISCONNECT_NAK.0);
                 }
                 other => panic!("{number}: {other:?}"),
@@ -524,10 +537,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_octets_are_judged(received in prop::collection::vec(any::<u8>(), 0..200)) {
+        fn arbitrary_bytes_are_dropped(received in prop::collection::vec(any::<u8>(), 0..200)) {
             let mut server = Server::default();
             let arrival = server.handle_input(&policy(), NOW, UNIX, from(5), &received);
-            prop_assert!(matches!(arrival, Arrival::Drop(_)), "nobody signs by chance");
+            prop_assert!(matches!(arrival, CoaAction::Drop(_)), "nobody signs by chance");
         }
     }
 }

@@ -10,9 +10,9 @@ use holdfast_lns::rows::grant_row;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 use ipnet::Ipv6Net;
 
-use super::ack_nak::{ErrorCause, Refusal};
-use crate::address_conflict::SameUser;
-use crate::radius::attributes::{Attribute, LONGEST_VALUE};
+use super::ack_nak::{ErrorCause, NakReason};
+use crate::address_conflict::UserNameMatcher;
+use crate::radius::attributes::{Attribute, MAX_VALUE_LEN};
 use crate::radius::error::name;
 use crate::radius::reply::addresses::{NAS_PICKS, NO_IPV4, USER_PICKS};
 use crate::radius::request::NasIdentity;
@@ -38,14 +38,14 @@ enum Criterion {
 
 /// The criteria by which a request identifies its sessions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Wanted(Vec<Criterion>);
+pub struct SessionSelector(Vec<Criterion>);
 
-/// A digest of one identifier of a session. Other values can have the same digest, so a session that is found by it must
-/// still be compared with the request.
+/// A digest of one identifier of a session. Other values can have the same digest, so a session that is found
+/// by it must still be compared with the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Name(u32);
+pub struct IdentifierHash(u32);
 
-impl Name {
+impl IdentifierHash {
     /// Hashes an attribute value. Returns `None` if the value is empty.
     fn new(kind: u8, value: &[u8]) -> Option<Self> {
         let mut hasher = DefaultHasher::new();
@@ -68,22 +68,23 @@ impl Name {
 
 /// Returns the hashes of all identifiers of a session. The L2TP IDs and the IPv4 address are omitted, because
 /// they can be looked up directly.
-pub fn names(row: &SessionRow) -> Vec<Name> {
+pub fn identifier_hashes(row: &SessionRow) -> Vec<IdentifierHash> {
     let ppp = row.ppp.as_ref();
     let identity = ppp.and_then(|ppp| ppp.identity.as_ref());
     let names = [
-        row.user().and_then(Name::of_user),
-        identity.and_then(|identity| Name::of_user(&identity.accounted_user)),
-        Name::new(attribute::CALLED_STATION_ID, clipped(&row.called_number)),
-        Name::new(attribute::CALLING_STATION_ID, clipped(&row.calling_number)),
-        Name::new(attribute::ACCT_SESSION_ID, row.acct_session_id.as_bytes()),
-        identity
-            .and_then(|identity| Name::new(attribute::CHARGEABLE_USER_IDENTITY, &identity.chargeable_user)),
-        interface_id(row).and_then(|id| Name::new(attribute::FRAMED_INTERFACE_ID, id)),
+        row.user().and_then(IdentifierHash::of_user),
+        identity.and_then(|identity| IdentifierHash::of_user(&identity.accounted_user)),
+        IdentifierHash::new(attribute::CALLED_STATION_ID, clipped(&row.called_number)),
+        IdentifierHash::new(attribute::CALLING_STATION_ID, clipped(&row.calling_number)),
+        IdentifierHash::new(attribute::ACCT_SESSION_ID, row.acct_session_id.as_bytes()),
+        identity.and_then(|identity| {
+            IdentifierHash::new(attribute::CHARGEABLE_USER_IDENTITY, &identity.chargeable_user)
+        }),
+        interface_id(row).and_then(|id| IdentifierHash::new(attribute::FRAMED_INTERFACE_ID, id)),
         ppp.and_then(|ppp| ppp.link_prefix.as_ref())
-            .and_then(Name::of_prefix),
+            .and_then(IdentifierHash::of_prefix),
         ppp.and_then(|ppp| ppp.delegated_prefix.as_ref())
-            .and_then(Name::of_delegated),
+            .and_then(IdentifierHash::of_delegated),
     ];
     names.into_iter().flatten().collect()
 }
@@ -94,11 +95,11 @@ fn interface_id(row: &SessionRow) -> Option<&[u8]> {
 }
 
 /// Returns whether the attribute identifies a session or the NAS, rather than requesting a change.
-pub fn identifies(kind: u8) -> bool {
-    is_of_session(kind) || is_of_nas(kind)
+pub fn is_identification_attribute(kind: u8) -> bool {
+    identifies_session(kind) || identifies_nas(kind)
 }
 
-fn is_of_session(kind: u8) -> bool {
+fn identifies_session(kind: u8) -> bool {
     matches!(
         kind,
         attribute::USER_NAME
@@ -116,7 +117,7 @@ fn is_of_session(kind: u8) -> bool {
     )
 }
 
-fn is_of_nas(kind: u8) -> bool {
+fn identifies_nas(kind: u8) -> bool {
     matches!(
         kind,
         attribute::NAS_IP_ADDRESS | attribute::NAS_IDENTIFIER | attribute::NAS_IPV6_ADDRESS
@@ -125,16 +126,20 @@ fn is_of_nas(kind: u8) -> bool {
 
 /// Parses the identification attributes of a request. `addressed` is the request's destination address, which
 /// is also accepted as the NAS address.
-pub fn wanted(packet: &Packet<'_>, nas: &NasIdentity, addressed: IpAddr) -> Result<Wanted, Refusal> {
-    let malformed = |wrong: WrongValue| Refusal::new(ErrorCause::InvalidRequest, wrong.to_string());
+pub fn parse_selector(
+    packet: &Packet<'_>,
+    nas: &NasIdentity,
+    addressed: IpAddr,
+) -> Result<SessionSelector, NakReason> {
+    let malformed = |wrong: WrongValue| NakReason::new(ErrorCause::InvalidRequest, wrong.to_string());
     let mut criteria = Vec::new();
     for a in packet.attributes() {
-        if is_of_nas(a.kind) {
-            if !is_ours(&a, nas, addressed).map_err(malformed)? {
+        if identifies_nas(a.kind) {
+            if !matches_nas(&a, nas, addressed).map_err(malformed)? {
                 let why = format!("{} identifies a different NAS", name(a.kind, None));
-                return Err(Refusal::new(ErrorCause::NasIdentificationMismatch, why));
+                return Err(NakReason::new(ErrorCause::NasIdentificationMismatch, why));
             }
-        } else if is_of_session(a.kind) {
+        } else if identifies_session(a.kind) {
             criteria.push(Criterion::read(&a).map_err(malformed)?);
         }
     }
@@ -143,12 +148,12 @@ pub fn wanted(packet: &Packet<'_>, nas: &NasIdentity, addressed: IpAddr) -> Resu
     criteria.retain(|criterion| !matches!(criterion, Criterion::Address(NO_IPV4 | NAS_PICKS | USER_PICKS)));
     if criteria.is_empty() {
         let why = "the request has no attribute that identifies a session";
-        return Err(Refusal::new(ErrorCause::MissingAttribute, why));
+        return Err(NakReason::new(ErrorCause::MissingAttribute, why));
     }
-    Ok(Wanted(criteria))
+    Ok(SessionSelector(criteria))
 }
 
-fn is_ours(a: &Attribute<'_>, nas: &NasIdentity, addressed: IpAddr) -> Result<bool, WrongValue> {
+fn matches_nas(a: &Attribute<'_>, nas: &NasIdentity, addressed: IpAddr) -> Result<bool, WrongValue> {
     Ok(match a.kind {
         attribute::NAS_IP_ADDRESS => {
             let address = a.ipv4()?;
@@ -196,7 +201,7 @@ impl Criterion {
         })
     }
 
-    fn fits(&self, tunnel: TunnelId, row: &SessionRow) -> bool {
+    fn matches(&self, tunnel: TunnelId, row: &SessionRow) -> bool {
         let ppp = row.ppp.as_ref();
         let identity = ppp.and_then(|ppp| ppp.identity.as_ref());
         match self {
@@ -224,16 +229,16 @@ impl Criterion {
     }
 
     /// Returns the hash that a matching session must have, if this kind of criterion is hashed.
-    fn name(&self) -> Option<Name> {
+    fn identifier_hash(&self) -> Option<IdentifierHash> {
         match self {
-            Self::UserName(user) => Name::of_user(user),
-            Self::CalledNumber(number) => Name::new(attribute::CALLED_STATION_ID, number),
-            Self::CallingNumber(number) => Name::new(attribute::CALLING_STATION_ID, number),
-            Self::AcctSessionId(id) => Name::new(attribute::ACCT_SESSION_ID, id),
-            Self::ChargeableUser(user) => Name::new(attribute::CHARGEABLE_USER_IDENTITY, user),
-            Self::InterfaceId(id) => Name::new(attribute::FRAMED_INTERFACE_ID, id),
-            Self::DelegatedPrefix(prefix) => Name::of_delegated(prefix),
-            Self::LinkPrefix(prefix) => Name::of_prefix(prefix),
+            Self::UserName(user) => IdentifierHash::of_user(user),
+            Self::CalledNumber(number) => IdentifierHash::new(attribute::CALLED_STATION_ID, number),
+            Self::CallingNumber(number) => IdentifierHash::new(attribute::CALLING_STATION_ID, number),
+            Self::AcctSessionId(id) => IdentifierHash::new(attribute::ACCT_SESSION_ID, id),
+            Self::ChargeableUser(user) => IdentifierHash::new(attribute::CHARGEABLE_USER_IDENTITY, user),
+            Self::InterfaceId(id) => IdentifierHash::new(attribute::FRAMED_INTERFACE_ID, id),
+            Self::DelegatedPrefix(prefix) => IdentifierHash::of_delegated(prefix),
+            Self::LinkPrefix(prefix) => IdentifierHash::of_prefix(prefix),
             Self::NasPort(_) | Self::NasPortId(_) | Self::Address(_) | Self::MultiSessionId => None,
         }
     }
@@ -241,12 +246,12 @@ impl Criterion {
 
 /// Truncates a value to the maximum attribute length, as when it was sent to the server.
 fn clipped(octets: &[u8]) -> &[u8] {
-    &octets[..octets.len().min(LONGEST_VALUE)]
+    &octets[..octets.len().min(MAX_VALUE_LEN)]
 }
 
-impl Wanted {
+impl SessionSelector {
     /// Returns this selector, and a variant with the default realm added to or removed from the User-Name.
-    pub fn spellings(self, users: &SameUser) -> Vec<Self> {
+    pub fn realm_variants(self, users: &UserNameMatcher) -> Vec<Self> {
         let mut other = self.clone();
         for criterion in &mut other.0 {
             if let Criterion::UserName(name) = criterion {
@@ -263,7 +268,7 @@ impl Wanted {
 
     /// Returns whether the session matches all criteria.
     pub fn fits(&self, tunnel: TunnelId, row: &SessionRow) -> bool {
-        self.0.iter().all(|criterion| criterion.fits(tunnel, row))
+        self.0.iter().all(|criterion| criterion.matches(tunnel, row))
     }
 
     /// Returns the tunnel and session IDs, if the request contains them in NAS-Port or NAS-Port-Id.
@@ -280,8 +285,8 @@ impl Wanted {
     }
 
     /// Returns the identifier hashes that a matching session must have.
-    pub fn names(&self) -> Vec<Name> {
-        self.0.iter().filter_map(Criterion::name).collect()
+    pub fn names(&self) -> Vec<IdentifierHash> {
+        self.0.iter().filter_map(Criterion::identifier_hash).collect()
     }
 
     /// Returns whether the request contains an Acct-Session-Id, which is never reused for another session.
@@ -364,63 +369,71 @@ mod tests {
         }
     }
 
-    fn ask(fill: impl FnOnce(&mut Builder)) -> Result<Wanted, ErrorCause> {
+    fn selector_from(fill: impl FnOnce(&mut Builder)) -> Result<SessionSelector, ErrorCause> {
         let mut builder = Builder::new(Code::DISCONNECT_REQUEST, 1);
         fill(&mut builder);
         let octets = builder.finish_request(b"s").expect("it fits");
         let packet = Packet::parse(&octets).expect("well-formed");
-        wanted(&packet, &nas(), HERE).map_err(|refusal| refusal.cause)
+        parse_selector(&packet, &nas(), HERE).map_err(|refusal| refusal.cause)
     }
 
-    fn fits(fill: impl FnOnce(&mut Builder)) -> bool {
-        let wanted = ask(fill).expect("it identifies");
+    fn matches_row(fill: impl FnOnce(&mut Builder)) -> bool {
+        let wanted = selector_from(fill).expect("it identifies");
         let fits = wanted.fits(tunnel(), &row());
-        let has = names(&row());
+        let has = identifier_hashes(&row());
         assert!(!fits || wanted.names().iter().all(|name| has.contains(name)));
         fits
     }
 
     #[test]
-    fn each_attribute_finds_the_session_and_misses_another() {
+    fn each_identification_attribute_matches_only_the_right_value() {
         let prefix = |text: &str| text.parse::<Ipv6Net>().expect("a prefix");
-        assert!(fits(|b| _ = b.text(1, "bob")) && !fits(|b| _ = b.text(1, "eve")));
-        assert!(fits(|b| _ = b.text(1, "bob@isp")), "as accounting names him");
-        assert!(fits(|b| _ = b.u32(5, 0x0102_0005)) && !fits(|b| _ = b.u32(5, 0x0102_0006)));
+        assert!(matches_row(|b| _ = b.text(1, "bob")) && !matches_row(|b| _ = b.text(1, "eve")));
         assert!(
-            fits(|b| _ = b.ipv4(8, [100, 64, 0, 7].into()))
-                && !fits(|b| _ = b.ipv4(8, [100, 64, 0, 8].into()))
+            matches_row(|b| _ = b.text(1, "bob@isp")),
+            "as accounting names him"
         );
-        assert!(fits(|b| _ = b.text(30, "0190")) && !fits(|b| _ = b.text(30, "01901")));
-        assert!(fits(|b| _ = b.text(31, "0301234")) && !fits(|b| _ = b.text(31, "030123")));
-        assert!(fits(|b| _ = b.text(44, "0001-0002")) && !fits(|b| _ = b.text(44, "0001-0003")));
-        assert!(!fits(|b| _ = b.text(50, "any")), "no session is part of a bundle");
+        assert!(matches_row(|b| _ = b.u32(5, 0x0102_0005)) && !matches_row(|b| _ = b.u32(5, 0x0102_0006)));
+        assert!(
+            matches_row(|b| _ = b.ipv4(8, [100, 64, 0, 7].into()))
+                && !matches_row(|b| _ = b.ipv4(8, [100, 64, 0, 8].into()))
+        );
+        assert!(matches_row(|b| _ = b.text(30, "0190")) && !matches_row(|b| _ = b.text(30, "01901")));
+        assert!(matches_row(|b| _ = b.text(31, "0301234")) && !matches_row(|b| _ = b.text(31, "030123")));
+        assert!(
+            matches_row(|b| _ = b.text(44, "0001-0002")) && !matches_row(|b| _ = b.text(44, "0001-0003"))
+        );
+        assert!(
+            !matches_row(|b| _ = b.text(50, "any")),
+            "no session is part of a bundle"
+        );
         let id = format!("{}/5", tunnel());
-        assert!(fits(|b| _ = b.text(87, &id)) && !fits(|b| _ = b.text(87, "1/5")));
-        assert!(fits(|b| _ = b.text(89, "line-7")) && !fits(|b| _ = b.text(89, "line-8")));
-        assert!(fits(|b| _ = b.octets(96, &[1; 8])) && !fits(|b| _ = b.octets(96, &[2; 8])));
-        assert!(fits(|b| _ = b.prefix(97, prefix("2001:db8:1::/64"))));
-        assert!(!fits(|b| _ = b.prefix(97, prefix("2001:db8:1::/63"))));
-        assert!(fits(|b| _ = b.prefix(123, prefix("2001:db8:1::/56"))));
-        assert!(!fits(|b| _ = b.prefix(123, prefix("2001:db8:2::/56"))));
-        assert!(fits(|b| _ = b.text(1, "bob").ipv4(8, NO_IPV4)));
+        assert!(matches_row(|b| _ = b.text(87, &id)) && !matches_row(|b| _ = b.text(87, "1/5")));
+        assert!(matches_row(|b| _ = b.text(89, "line-7")) && !matches_row(|b| _ = b.text(89, "line-8")));
+        assert!(matches_row(|b| _ = b.octets(96, &[1; 8])) && !matches_row(|b| _ = b.octets(96, &[2; 8])));
+        assert!(matches_row(|b| _ = b.prefix(97, prefix("2001:db8:1::/64"))));
+        assert!(!matches_row(|b| _ = b.prefix(97, prefix("2001:db8:1::/63"))));
+        assert!(matches_row(|b| _ = b.prefix(123, prefix("2001:db8:1::/56"))));
+        assert!(!matches_row(|b| _ = b.prefix(123, prefix("2001:db8:2::/56"))));
+        assert!(matches_row(|b| _ = b.text(1, "bob").ipv4(8, NO_IPV4)));
         assert_eq!(
-            ask(|b| _ = b.ipv4(8, NAS_PICKS)),
+            selector_from(|b| _ = b.ipv4(8, NAS_PICKS)),
             Err(ErrorCause::MissingAttribute)
         );
     }
 
     #[test]
-    fn all_that_is_said_must_fit() {
-        assert!(fits(
+    fn all_identification_attributes_must_match() {
+        assert!(matches_row(
             |b| _ = b.text(1, "bob").text(44, "0001-0002").text(32, "lns")
         ));
-        assert!(!fits(|b| _ = b.text(1, "bob").text(44, "0001-0003")));
-        assert!(!fits(|b| _ = b.text(1, "bob").text(1, "eve")));
+        assert!(!matches_row(|b| _ = b.text(1, "bob").text(44, "0001-0003")));
+        assert!(!matches_row(|b| _ = b.text(1, "bob").text(1, "eve")));
     }
 
     #[test]
     fn requests_for_another_nas_are_refused() {
-        let of = |fill: fn(&mut Builder)| ask(|b| fill(b.text(1, "bob"))).map(|_| ());
+        let of = |fill: fn(&mut Builder)| selector_from(|b| fill(b.text(1, "bob"))).map(|_| ());
         let foreign = Err(ErrorCause::NasIdentificationMismatch);
         assert_eq!(of(|b| _ = b.ipv4(4, [10, 0, 0, 9].into())), Ok(()));
         assert_eq!(
@@ -436,24 +449,36 @@ mod tests {
     }
 
     #[test]
-    fn who_means_nobody_or_says_it_wrongly_is_told_so() {
-        assert_eq!(ask(|b| _ = b.text(32, "lns")), Err(ErrorCause::MissingAttribute));
-        assert_eq!(ask(|b| _ = b.octets(5, &[1, 2])), Err(ErrorCause::InvalidRequest));
+    fn missing_or_malformed_identification_is_rejected() {
         assert_eq!(
-            ask(|b| _ = b.octets(96, &[1; 7])),
+            selector_from(|b| _ = b.text(32, "lns")),
+            Err(ErrorCause::MissingAttribute)
+        );
+        assert_eq!(
+            selector_from(|b| _ = b.octets(5, &[1, 2])),
             Err(ErrorCause::InvalidRequest)
         );
-        assert_eq!(ask(|b| _ = b.octets(4, &[1; 5])), Err(ErrorCause::InvalidRequest));
+        assert_eq!(
+            selector_from(|b| _ = b.octets(96, &[1; 7])),
+            Err(ErrorCause::InvalidRequest)
+        );
+        assert_eq!(
+            selector_from(|b| _ = b.octets(4, &[1; 5])),
+            Err(ErrorCause::InvalidRequest)
+        );
     }
 
     #[test]
-    fn what_leads_to_the_session_at_once() {
-        let ids = ask(|b| _ = b.text(1, "bob").u32(5, 0x0102_0005)).map(|wanted| wanted.ids());
+    fn selector_provides_keys_for_direct_lookup() {
+        let ids = selector_from(|b| _ = b.text(1, "bob").u32(5, 0x0102_0005)).map(|wanted| wanted.ids());
         assert_eq!(ids, Ok(Some((tunnel(), SessionId::new(5).expect("not zero")))));
-        let ids = ask(|b| _ = b.text(87, "258/5")).map(|wanted| wanted.ids());
+        let ids = selector_from(|b| _ = b.text(87, "258/5")).map(|wanted| wanted.ids());
         assert_eq!(ids, Ok(Some((tunnel(), SessionId::new(5).expect("not zero")))));
-        assert_eq!(ask(|b| _ = b.u32(5, 7)).map(|wanted| wanted.ids()), Ok(None));
-        let named = |kind| ask(|b| _ = b.octets(kind, &[1; 8])).map(|wanted| wanted.names().len());
+        assert_eq!(
+            selector_from(|b| _ = b.u32(5, 7)).map(|wanted| wanted.ids()),
+            Ok(None)
+        );
+        let named = |kind| selector_from(|b| _ = b.octets(kind, &[1; 8])).map(|wanted| wanted.names().len());
         assert!(
             [1, 30, 31, 44, 89, 96]
                 .into_iter()
@@ -461,7 +486,7 @@ mod tests {
         );
         let address = Ipv4Addr::new(100, 64, 0, 7);
         assert_eq!(
-            ask(|b| _ = b.ipv4(8, address)).map(|wanted| wanted.address()),
+            selector_from(|b| _ = b.ipv4(8, address)).map(|wanted| wanted.address()),
             Ok(Some(address))
         );
     }

@@ -3,30 +3,30 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use holdfast_config::pool_slices::{self, Part};
-use holdfast_config::{PoolConfig, is_host, odd_end};
+use holdfast_config::pool_slices::{self, PoolPart};
+use holdfast_config::{PoolConfig, ends_in_0_or_255, is_host};
 use ipnet::Ipv4Net;
 
-use super::super::free_list::{Bins, Rest};
-use super::Seat;
+use super::super::free_list::{FreeList, HoldDown};
+use super::AllocationRequest;
 
 /// The free addresses of one IPv4 pool.
 #[derive(Debug, Default)]
-pub(super) struct Stock {
+pub(super) struct FreeAddresses {
     /// Sorted; they do not overlap.
     prefixes: Vec<Ipv4Net>,
-    bins: Bins<u32>,
+    bins: FreeList<u32>,
     /// Addresses that end in .0 or .255, which are used last. `None` if the pool skips them.
-    odd: Option<Bins<u32>>,
+    odd: Option<FreeList<u32>>,
 }
 
-impl Stock {
+impl FreeAddresses {
     /// Creates a free list with all assignable addresses of the pool.
     pub(super) fn new(config: &PoolConfig) -> Self {
         let mut this = Self {
             prefixes: config.prefixes.clone(),
-            bins: Bins::default(),
-            odd: (!config.skip_0_and_255).then(Bins::default),
+            bins: FreeList::default(),
+            odd: (!config.skip_0_and_255).then(FreeList::default),
         };
         this.prefixes.sort_unstable();
         for prefix in &config.prefixes {
@@ -38,7 +38,7 @@ impl Stock {
     }
 
     fn add(&mut self, prefix: Ipv4Net, slice: Ipv4Net) {
-        let part = Part::of(prefix, slice.network());
+        let part = PoolPart::of(prefix, slice.network());
         let (first, last) = (u32::from(slice.network()), u32::from(slice.broadcast()));
         self.bins.add(part, first, last);
         for end in [prefix.network(), prefix.broadcast()] {
@@ -59,40 +59,45 @@ impl Stock {
 
     /// Removes a never-assigned address that is now assigned or reserved.
     pub(super) fn take(&mut self, address: Ipv4Addr) {
-        if let Some((part, bins)) = self.place(address) {
+        if let Some((part, bins)) = self.locate(address) {
             bins.take(part, address.into());
         }
     }
 
     /// Adds a released address with its hold-down.
-    pub(super) fn put(&mut self, rest: Rest, address: Ipv4Addr) {
-        if let Some((part, bins)) = self.place(address) {
-            bins.put(part, rest, address.into());
+    pub(super) fn add_released(&mut self, rest: HoldDown, address: Ipv4Addr) {
+        if let Some((part, bins)) = self.locate(address) {
+            bins.add_released(part, rest, address.into());
         }
     }
 
-    /// Removes an address that was added with [`Self::put`] and is now assigned again.
-    pub(super) fn take_back(&mut self, rest: Rest, address: Ipv4Addr) {
-        if let Some((part, bins)) = self.place(address) {
-            bins.take_back(part, rest, address.into());
+    /// Removes an address that was added with [`Self::add_released`] and is now assigned again.
+    pub(super) fn remove_released(&mut self, rest: HoldDown, address: Ipv4Addr) {
+        if let Some((part, bins)) = self.locate(address) {
+            bins.remove_released(part, rest, address.into());
         }
     }
 
-    /// See [`Bins::pick`].
-    pub(super) fn pick(&self, now: Duration, wait: Duration, seat: Seat<'_>) -> Option<Ipv4Addr> {
+    /// See [`FreeList::pick`].
+    pub(super) fn pick(
+        &self,
+        now: Duration,
+        wait: Duration,
+        seat: AllocationRequest<'_>,
+    ) -> Option<Ipv4Addr> {
         let mut bins = std::iter::once(&self.bins).chain(&self.odd);
         let picked = bins.find_map(|bins| bins.pick(now, wait, seat, &|_| None));
         picked.map(Ipv4Addr::from)
     }
 
-    /// See [`Bins::has_rested`].
-    pub(super) fn has_rested(&self, now: Duration) -> bool {
+    /// See [`FreeList::has_expired_hold_down`].
+    pub(super) fn has_expired_hold_down(&self, now: Duration) -> bool {
         let mut bins = std::iter::once(&self.bins).chain(&self.odd);
-        bins.any(|bins| bins.has_rested(now))
+        bins.any(|bins| bins.has_expired_hold_down(now))
     }
 
     /// Returns the part and the free list for an address, or `None` if this pool never assigns it.
-    fn place(&mut self, address: Ipv4Addr) -> Option<(Part, &mut Bins<u32>)> {
+    fn locate(&mut self, address: Ipv4Addr) -> Option<(PoolPart, &mut FreeList<u32>)> {
         let at = self
             .prefixes
             .partition_point(|prefix| prefix.broadcast() < address);
@@ -100,10 +105,10 @@ impl Stock {
             .prefixes
             .get(at)
             .filter(|prefix| is_host(**prefix, address))?;
-        let bins = match odd_end(address) {
+        let bins = match ends_in_0_or_255(address) {
             true => self.odd.as_mut()?,
             false => &mut self.bins,
         };
-        Some((Part::of(*prefix, address), bins))
+        Some((PoolPart::of(*prefix, address), bins))
     }
 }

@@ -41,8 +41,8 @@ fn fixed(name: &str, at: &str) -> UserConfig {
     }
 }
 
-fn claim(user: &str) -> Claim<'_> {
-    Claim {
+fn claim(user: &str) -> FixedAddressClaim<'_> {
+    FixedAddressClaim {
         user,
         session: key(99),
         conflict: AddressConflict::default(),
@@ -63,26 +63,26 @@ fn key(session: u16) -> SessionIds {
 
 /// Creates a pool with five addresses, .2 to .6: 10.0.0.0/29 without its network, broadcast and gateway
 /// addresses.
-fn five() -> Pools {
+fn five_address_pool() -> Pools {
     Pools::new(&[pool("p", &["10.0.0.0/29"], "10.0.0.1")], &[])
 }
 
 /// An allocation on a standalone node, which owns all groups.
-const SEAT: Seat<'_> = Seat {
+const STANDALONE_REQUEST: AllocationRequest<'_> = AllocationRequest {
     group: Group::new(1),
     is_own: &|_| true,
     horizon: u64::MAX,
 };
 
-fn reserve(pools: &mut Pools, now: u64, user: &str) -> Result<String, PickError> {
+fn reserve(pools: &mut Pools, now: u64, user: &str) -> Result<String, AllocationError> {
     pools
-        .reserve(T(now), None, user, SEAT)
+        .reserve(T(now), None, user, STANDALONE_REQUEST)
         .map(|address| address.to_string())
 }
 
 #[test]
-fn hands_out_every_host_once_and_then_says_that_it_is_full() {
-    let mut pools = five();
+fn pool_assigns_every_host_once_and_then_reports_exhaustion() {
+    let mut pools = five_address_pool();
     let picked: Vec<_> = (0..5)
         .map(|user| reserve(&mut pools, 0, &format!("u{user}")).unwrap())
         .collect();
@@ -90,7 +90,7 @@ fn hands_out_every_host_once_and_then_says_that_it_is_full() {
         picked,
         ["10.0.0.2", "10.0.0.3", "10.0.0.4", "10.0.0.5", "10.0.0.6"]
     );
-    let full = PickError::Exhausted {
+    let full = AllocationError::Exhausted {
         pool: "p".to_owned(),
         size: 5,
         waiting: false,
@@ -101,10 +101,12 @@ fn hands_out_every_host_once_and_then_says_that_it_is_full() {
 }
 
 #[test]
-fn a_released_address_rests_and_the_longest_released_goes_first() {
-    let mut pools = five();
+fn released_addresses_are_held_down_and_reused_oldest_first() {
+    let mut pools = five_address_pool();
     for session in 1..=5 {
-        let address = pools.reserve(T(0), None, &format!("u{session}"), SEAT).unwrap();
+        let address = pools
+            .reserve(T(0), None, &format!("u{session}"), STANDALONE_REQUEST)
+            .unwrap();
         pools.confirm(address, &format!("u{session}"), key(session));
     }
     pools.release(T(10), 0, address("10.0.0.4"), key(3));
@@ -117,9 +119,9 @@ fn a_released_address_rests_and_the_longest_released_goes_first() {
 }
 
 #[test]
-fn a_user_has_his_last_address_back_at_once() {
-    let mut pools = five();
-    let first = pools.reserve(T(0), None, "ada", SEAT).unwrap();
+fn returning_user_gets_the_previous_address_immediately() {
+    let mut pools = five_address_pool();
+    let first = pools.reserve(T(0), None, "ada", STANDALONE_REQUEST).unwrap();
     pools.confirm(first, "ada", key(1));
     pools.release(T(1), 0, first, key(1));
     assert_eq!(reserve(&mut pools, 2, "bob").as_deref(), Ok("10.0.0.3"));
@@ -132,21 +134,21 @@ fn a_user_has_his_last_address_back_at_once() {
 }
 
 #[test]
-fn a_cancelled_redial_does_not_shorten_the_rest() {
+fn cancelled_reconnect_does_not_shorten_the_hold_down() {
     let mut pools = Pools::new(&[pool("p", &["10.0.0.2/32"], "10.9.9.9")], &[]);
-    let only = pools.reserve(T(0), None, "ada", SEAT).unwrap();
+    let only = pools.reserve(T(0), None, "ada", STANDALONE_REQUEST).unwrap();
     pools.confirm(only, "ada", key(1));
     pools.release(T(10), 0, only, key(1));
-    assert_eq!(pools.reserve(T(11), None, "ada", SEAT), Ok(only));
+    assert_eq!(pools.reserve(T(11), None, "ada", STANDALONE_REQUEST), Ok(only));
     pools.cancel(only);
     assert!(reserve(&mut pools, 41, "bob").is_err());
     assert_eq!(reserve(&mut pools, 42, "bob").as_deref(), Ok("10.0.0.2"));
 }
 
 #[test]
-fn nobody_had_yet_goes_before_released() {
-    let mut pools = five();
-    let first = pools.reserve(T(0), None, "ada", SEAT).unwrap();
+fn unused_address_is_preferred_to_a_released_one() {
+    let mut pools = five_address_pool();
+    let first = pools.reserve(T(0), None, "ada", STANDALONE_REQUEST).unwrap();
     pools.confirm(first, "ada", key(1));
     pools.release(T(1), 0, first, key(1));
     assert_eq!(reserve(&mut pools, 100, "bob").as_deref(), Ok("10.0.0.3"));
@@ -155,7 +157,7 @@ fn nobody_had_yet_goes_before_released() {
 #[test]
 fn a_cancelled_reservation_is_free_at_once() {
     let mut pools = Pools::new(&[pool("p", &["10.0.0.2/32"], "10.9.9.9")], &[]);
-    let only = pools.reserve(T(0), None, "ada", SEAT).unwrap();
+    let only = pools.reserve(T(0), None, "ada", STANDALONE_REQUEST).unwrap();
     pools.cancel(only);
     assert_eq!(reserve(&mut pools, 0, "bob").as_deref(), Ok("10.0.0.2"));
     pools.confirm(only, "bob", key(1));
@@ -172,8 +174,8 @@ fn a_forgotten_reservation_expires() {
 }
 
 #[test]
-fn rows_found_at_the_start_are_not_handed_out() {
-    let mut pools = five();
+fn restored_addresses_are_not_assigned_again() {
+    let mut pools = five_address_pool();
     pools.restore(address("10.0.0.2"), "ada", key(1));
     pools.restore(address("192.0.2.1"), "of-no-pool", key(2));
     assert_eq!(reserve(&mut pools, 0, "bob").as_deref(), Ok("10.0.0.3"));
@@ -183,7 +185,7 @@ fn rows_found_at_the_start_are_not_handed_out() {
 }
 
 #[test]
-fn a_redial_to_a_fixed_address_survives_the_end_of_the_stale_session() {
+fn fixed_address_survives_the_end_of_the_replaced_session() {
     let mut pools = Pools::new(
         &[pool("p", &["10.0.0.0/29"], "10.0.0.1")],
         &[fixed("ada", "10.0.0.2")],
@@ -200,7 +202,7 @@ fn a_redial_to_a_fixed_address_survives_the_end_of_the_stale_session() {
     pools.confirm(her, "ada", key(2));
     pools.release(T(5), 0, her, key(1));
     assert_eq!(pools.holder(her), Some("ada"));
-    let taken = PickError::Taken {
+    let taken = AllocationError::Taken {
         address: her,
         user: "ada".to_owned(),
     };
@@ -210,7 +212,7 @@ fn a_redial_to_a_fixed_address_survives_the_end_of_the_stale_session() {
 }
 
 #[test]
-fn pools_by_name_and_across_prefixes() {
+fn named_pool_allocates_from_all_its_prefixes() {
     let configs = [
         pool("p", &["10.0.0.0/30"], "10.0.0.1"),
         pool("q", &["10.1.0.2/31", "10.2.0.2/32"], "10.0.0.1"),
@@ -218,25 +220,25 @@ fn pools_by_name_and_across_prefixes() {
     let mut pools = Pools::new(&configs, &[]);
     let mut pick = |user: &str| {
         pools
-            .reserve(T(0), Some("q"), user, SEAT)
+            .reserve(T(0), Some("q"), user, STANDALONE_REQUEST)
             .map(|address| address.to_string())
     };
     assert_eq!(pick("a").as_deref(), Ok("10.1.0.2"));
     assert_eq!(pick("b").as_deref(), Ok("10.2.0.2"), "a slice of all groups");
     assert_eq!(pick("c").as_deref(), Ok("10.1.0.3"), "a slice of the others");
-    assert!(matches!(pick("d"), Err(PickError::Exhausted { .. })));
+    assert!(matches!(pick("d"), Err(AllocationError::Exhausted { .. })));
     assert_eq!(
-        pools.reserve(T(0), Some("r"), "a", SEAT),
-        Err(PickError::NoPool("r".to_owned()))
+        pools.reserve(T(0), Some("r"), "a", STANDALONE_REQUEST),
+        Err(AllocationError::NoPool("r".to_owned()))
     );
 }
 
 #[test]
-fn a_reload_takes_addresses_from_nobody() {
-    let mut pools = five();
-    let ada = pools.reserve(T(0), None, "ada", SEAT).unwrap();
+fn reload_keeps_existing_assignments() {
+    let mut pools = five_address_pool();
+    let ada = pools.reserve(T(0), None, "ada", STANDALONE_REQUEST).unwrap();
     pools.confirm(ada, "ada", key(1));
-    let bob = pools.reserve(T(0), None, "bob", SEAT).unwrap();
+    let bob = pools.reserve(T(0), None, "bob", STANDALONE_REQUEST).unwrap();
     pools.confirm(bob, "bob", key(2));
     pools.release(T(1), 0, bob, key(2));
     pools.configure(
@@ -259,21 +261,27 @@ fn a_reload_takes_addresses_from_nobody() {
 }
 
 #[test]
-fn a_large_full_pool_costs_nothing_to_ask() {
+fn allocation_from_a_large_full_pool_fails_quickly() {
     let mut pools = Pools::new(&[pool("p", &["10.0.0.0/16"], "10.0.0.1")], &[]);
     let user = |index: u32| format!("u{index}");
     for index in 0..65_533 {
-        pools.reserve(T(0), None, &user(index), SEAT).expect("free");
+        pools
+            .reserve(T(0), None, &user(index), STANDALONE_REQUEST)
+            .expect("free");
     }
     // This would take minutes if each attempt scanned all addresses.
     for index in 0..10_000 {
-        assert!(pools.reserve(T(1), None, &user(index), SEAT).is_err());
+        assert!(
+            pools
+                .reserve(T(1), None, &user(index), STANDALONE_REQUEST)
+                .is_err()
+        );
     }
 }
 
 #[test]
-fn what_rested_before_a_restart_rests_after_it() {
-    let mut pools = five();
+fn hold_down_survives_a_restart() {
+    let mut pools = five_address_pool();
     pools.restore_released(address("10.0.0.2"), "ada", T(20), 0);
     pools.restore_released(address("10.0.0.3"), "bob", T(0), 0);
     let picked: Vec<_> = (0..5)
@@ -286,8 +294,13 @@ fn what_rested_before_a_restart_rests_after_it() {
 }
 
 /// Allocates addresses for `count` users of a group, and returns them in order.
-fn picks(pools: &mut Pools, group: Group, is_own: &dyn Fn(Group) -> bool, count: usize) -> Vec<Ipv4Addr> {
-    let seat = Seat {
+fn allocate_many(
+    pools: &mut Pools,
+    group: Group,
+    is_own: &dyn Fn(Group) -> bool,
+    count: usize,
+) -> Vec<Ipv4Addr> {
+    let seat = AllocationRequest {
         group,
         is_own,
         horizon: u64::MAX,
@@ -301,7 +314,7 @@ fn picks(pools: &mut Pools, group: Group, is_own: &dyn Fn(Group) -> bool, count:
 fn each_group_picks_from_its_own_slice() {
     let mut pools = Pools::new(&[pool("p", &["100.64.0.0/16"], "100.64.0.1")], &[]);
     for group in [7, 200] {
-        for picked in picks(&mut pools, Group::new(group), &|_| true, 254) {
+        for picked in allocate_many(&mut pools, Group::new(group), &|_| true, 254) {
             assert_eq!(picked.octets()[2], group);
         }
     }
@@ -311,7 +324,7 @@ fn each_group_picks_from_its_own_slice() {
 fn every_prefix_of_a_pool_has_a_slice_of_the_group() {
     let prefixes = ["100.64.0.0/16", "10.0.0.0/22", "10.1.0.0/30"];
     let mut pools = Pools::new(&[pool("p", &prefixes, "100.64.0.1")], &[]);
-    let picked = picks(
+    let picked = allocate_many(
         &mut pools,
         Group::new(100),
         &|group| group == Group::new(100),
@@ -329,10 +342,10 @@ fn every_prefix_of_a_pool_has_a_slice_of_the_group() {
 }
 
 #[test]
-fn a_group_whose_slice_is_full_goes_on_in_its_nodes_others_and_then_elsewhere() {
+fn full_slice_overflows_to_own_groups_before_other_nodes_groups() {
     let mut pools = Pools::new(&[pool("p", &["100.64.0.0/22"], "10.9.9.9")], &[]);
     let own = |group: Group| [7, 90].contains(&group.get());
-    let picked = picks(&mut pools, Group::new(7), &own, 11);
+    let picked = allocate_many(&mut pools, Group::new(7), &own, 11);
     let slices: Vec<_> = picked
         .iter()
         .map(|address| u32::from(*address) % 1024 / 4)
@@ -340,18 +353,18 @@ fn a_group_whose_slice_is_full_goes_on_in_its_nodes_others_and_then_elsewhere() 
     assert_eq!(slices, [7, 7, 7, 7, 90, 90, 90, 90, 8, 8, 8]);
     // This slice belongs to another node, which allocates from its low end.
     assert_eq!(picked[8], address("100.64.0.35"));
-    let theirs = picks(&mut pools, Group::new(8), &|group| group == Group::new(8), 1);
+    let theirs = allocate_many(&mut pools, Group::new(8), &|group| group == Group::new(8), 1);
     assert_eq!(theirs, [address("100.64.0.32")]);
 }
 
 #[test]
-fn members_that_know_nothing_of_each_other_pick_apart() {
+fn members_pick_distinct_addresses_without_coordination() {
     let configs = [pool("p", &["100.64.0.0/20"], "100.64.0.1")];
     let mut all = BTreeSet::new();
     for node in 0..3 {
         let mut pools = Pools::new(&configs, &[]);
         for group in Group::all().filter(|group| group.index() % 3 == node) {
-            for address in picks(&mut pools, group, &|group| group.index() % 3 == node, 14) {
+            for address in allocate_many(&mut pools, group, &|group| group.index() % 3 == node, 14) {
                 assert!(all.insert(address), "{address} is picked twice");
             }
         }
@@ -368,9 +381,11 @@ fn tiny_pools_are_used_to_the_last_address_whatever_the_group() {
         for group in [0, 1, 97, 255].map(Group::new) {
             for is_own in [&|_| true, &|_| false] as [&dyn Fn(Group) -> bool; 2] {
                 let mut pools = Pools::new(&[pool("p", prefixes, "192.0.2.1")], &[]);
-                let picked: BTreeSet<_> = picks(&mut pools, group, is_own, size).into_iter().collect();
+                let picked: BTreeSet<_> = allocate_many(&mut pools, group, is_own, size)
+                    .into_iter()
+                    .collect();
                 assert_eq!(picked.len(), size);
-                let seat = Seat {
+                let seat = AllocationRequest {
                     group,
                     is_own,
                     horizon: u64::MAX,
@@ -386,9 +401,9 @@ fn tiny_pools_are_used_to_the_last_address_whatever_the_group() {
 }
 
 #[test]
-fn what_others_took_and_gave_back_is_followed() {
+fn assignments_and_releases_by_other_members_are_tracked() {
     let mut pools = Pools::new(&[pool("p", &["100.64.0.0/20"], "100.64.0.1")], &[]);
-    let seat = Seat {
+    let seat = AllocationRequest {
         group: Group::new(5),
         is_own: &|group| group == Group::new(5),
         horizon: u64::MAX,
@@ -415,7 +430,7 @@ fn what_others_took_and_gave_back_is_followed() {
 }
 
 #[test]
-fn others_get_an_address_when_no_member_forwards_for_its_last_user() {
+fn address_is_reassigned_only_after_members_stop_forwarding_to_it() {
     const INDEX: u64 = 10;
     const WAIT: u64 = 600;
     // Each case has the seconds since the release, the horizon, the user, and whether that user gets the
@@ -431,16 +446,19 @@ fn others_get_an_address_when_no_member_forwards_for_its_last_user() {
     ] {
         let mut pools = Pools::new(&[pool("p", &["10.0.0.2/32"], "10.9.9.9")], &[]);
         pools.set_isolation_wait(T(WAIT));
-        let only = pools.reserve(T(0), None, "ada", SEAT).unwrap();
+        let only = pools.reserve(T(0), None, "ada", STANDALONE_REQUEST).unwrap();
         pools.confirm(only, "ada", key(1));
         pools.release(T(100), INDEX, only, key(1));
         // A cancelled reconnect does not affect the hold-down.
-        assert_eq!(pools.reserve(T(100), None, "ada", SEAT), Ok(only));
+        assert_eq!(pools.reserve(T(100), None, "ada", STANDALONE_REQUEST), Ok(only));
         pools.cancel(only);
-        let seat = Seat { horizon, ..SEAT };
+        let seat = AllocationRequest {
+            horizon,
+            ..STANDALONE_REQUEST
+        };
         let expected = match gets {
             true => Ok(only),
-            false => Err(PickError::Exhausted {
+            false => Err(AllocationError::Exhausted {
                 pool: "p".to_owned(),
                 size: 1,
                 waiting: since >= 32,
@@ -452,9 +470,9 @@ fn others_get_an_address_when_no_member_forwards_for_its_last_user() {
 }
 
 #[test]
-fn what_waits_for_a_member_is_said() {
+fn exhaustion_error_mentions_the_wait_for_a_member() {
     let text = |waiting| {
-        let full = PickError::Exhausted {
+        let full = AllocationError::Exhausted {
             pool: "p".to_owned(),
             size: 5,
             waiting,
@@ -466,16 +484,16 @@ fn what_waits_for_a_member_is_said() {
 }
 
 #[test]
-fn a_fixed_address_rests_for_others_only_while_a_member_may_forward_for_its_last_user() {
+fn fixed_address_is_held_down_only_until_all_members_apply_the_release() {
     let at = address("203.0.113.7");
-    let mut pools = five();
+    let mut pools = five_address_pool();
     pools.confirm(at, "ada", key(1));
     pools.release(T(10), 7, at, key(1));
-    let behind = |user| Claim {
+    let behind = |user| FixedAddressClaim {
         horizon: 6,
         ..claim(user)
     };
-    let rests = Err(PickError::Resting {
+    let rests = Err(AllocationError::Resting {
         address: at,
         user: "ada".to_owned(),
     });
@@ -495,7 +513,7 @@ fn a_fixed_address_rests_for_others_only_while_a_member_may_forward_for_its_last
 }
 
 #[test]
-fn an_extended_hold_down_keeps_an_address_from_other_users_even_if_it_is_assigned_by_name() {
+fn extended_hold_down_applies_to_dynamic_and_fixed_assignments() {
     for (now, user, gets) in [(599, "bob", false), (600, "bob", true), (11, "ada", true)] {
         let only = address("10.0.0.2");
         let released = || {
@@ -505,7 +523,10 @@ fn an_extended_hold_down_keeps_an_address_from_other_users_even_if_it_is_assigne
             pools.release(T(10), 7, only, key(1));
             pools
         };
-        assert_eq!(released().reserve(T(now), None, user, SEAT).is_ok(), gets);
+        assert_eq!(
+            released().reserve(T(now), None, user, STANDALONE_REQUEST).is_ok(),
+            gets
+        );
         assert_eq!(released().reserve_fixed(T(now), only, claim(user)).is_ok(), gets);
     }
 }

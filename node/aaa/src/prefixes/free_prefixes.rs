@@ -3,35 +3,35 @@
 use std::net::Ipv6Addr;
 use std::time::Duration;
 
-use holdfast_config::pool_slices::{self, Part};
+use holdfast_config::pool_slices::{self, PoolPart};
 use ipnet::Ipv6Net;
 
-use super::super::free_list::{Bins, Rest};
-use super::super::pool::Seat;
+use super::super::free_list::{FreeList, HoldDown};
+use super::super::pool::AllocationRequest;
 
 /// The free link prefixes or delegated prefixes of one pool.
 #[derive(Debug)]
-pub(super) struct Stock {
+pub(super) struct FreePrefixes {
     /// Sorted; they do not overlap.
     prefixes: Vec<Ipv6Net>,
     /// Length of the assigned prefixes.
     length: u8,
     /// Each prefix is stored as the integer formed by its first `length` bits.
-    bins: Bins<u128>,
+    bins: FreeList<u128>,
 }
 
-impl Stock {
+impl FreePrefixes {
     /// Creates a free list with all subnets of this `length`.
     pub(super) fn new(prefixes: &[Ipv6Net], length: u8) -> Self {
         let mut this = Self {
             prefixes: prefixes.to_vec(),
             length,
-            bins: Bins::default(),
+            bins: FreeList::default(),
         };
         this.prefixes.sort_unstable();
         for prefix in prefixes {
-            for slice in pool_slices::slices_of_units(*prefix, length) {
-                let part = Part::of_unit(*prefix, length, slice.network());
+            for slice in pool_slices::ipv6_slices(*prefix, length) {
+                let part = PoolPart::of_unit(*prefix, length, slice.network());
                 let (first, last) = (this.number(slice.network()), this.number(slice.broadcast()));
                 this.bins.add(part, first, last);
             }
@@ -47,26 +47,27 @@ impl Stock {
     }
 
     /// Adds a released prefix with its hold-down.
-    pub(super) fn put(&mut self, rest: Rest, prefix: Ipv6Net) {
+    pub(super) fn add_released(&mut self, rest: HoldDown, prefix: Ipv6Net) {
         if let Some(part) = self.part_of(prefix) {
-            self.bins.put(part, rest, self.number(prefix.network()));
+            self.bins.add_released(part, rest, self.number(prefix.network()));
         }
     }
 
-    /// Removes a prefix that was added with [`Self::put`] and is now assigned again.
-    pub(super) fn take_back(&mut self, rest: Rest, prefix: Ipv6Net) {
+    /// Removes a prefix that was added with [`Self::add_released`] and is now assigned again.
+    pub(super) fn remove_released(&mut self, rest: HoldDown, prefix: Ipv6Net) {
         if let Some(part) = self.part_of(prefix) {
-            self.bins.take_back(part, rest, self.number(prefix.network()));
+            self.bins
+                .remove_released(part, rest, self.number(prefix.network()));
         }
     }
 
-    /// Selects a free prefix; see [`Bins::pick`]. `blocked` returns a larger or smaller unavailable network
+    /// Selects a free prefix; see [`FreeList::pick`]. `blocked` returns a larger or smaller unavailable network
     /// that overlaps a candidate.
     pub(super) fn pick(
         &self,
         now: Duration,
         wait: Duration,
-        seat: Seat<'_>,
+        seat: AllocationRequest<'_>,
         blocked: impl Fn(Ipv6Net) -> Option<Ipv6Net>,
     ) -> Option<Ipv6Net> {
         let units = |net: Ipv6Net| (self.number(net.network()), self.number(net.broadcast()));
@@ -84,11 +85,11 @@ impl Stock {
         u128::from(address) >> (128 - self.length)
     }
 
-    fn part_of(&self, prefix: Ipv6Net) -> Option<Part> {
+    fn part_of(&self, prefix: Ipv6Net) -> Option<PoolPart> {
         let at = self
             .prefixes
             .partition_point(|pool| pool.broadcast() < prefix.network());
         let pool = self.prefixes.get(at).filter(|pool| pool.contains(&prefix))?;
-        (prefix.prefix_len() == self.length).then(|| Part::of_unit(*pool, self.length, prefix.network()))
+        (prefix.prefix_len() == self.length).then(|| PoolPart::of_unit(*pool, self.length, prefix.network()))
     }
 }

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use ipnet::Ipv6Net;
 
-use super::super::address_conflict::{Claim, Displaced};
-use super::super::hold_down::Last;
+use super::super::address_conflict::{DisplacedSession, FixedAddressClaim};
+use super::super::hold_down::HoldDownEntry;
 use super::{Holder, PrefixError, Prefixes};
 
 /// After this many rejections by the table, a session continues without its fixed prefix. One retry is needed
@@ -24,12 +24,12 @@ impl Prefixes {
     /// Only a session with exactly this prefix can be replaced. Overlapping prefixes of different lengths are
     /// an error in the customer database, and one mistyped /32 must not disconnect every subscriber inside
     /// it.
-    pub(super) fn obstacle(
+    pub(super) fn find_conflict(
         &self,
         now: Duration,
         prefix: Ipv6Net,
-        claim: Claim<'_>,
-        displaced: Option<Displaced>,
+        claim: FixedAddressClaim<'_>,
+        displaced: Option<DisplacedSession>,
     ) -> Option<PrefixError> {
         let refused = self.refused.get(&claim.session).into_iter().flatten();
         if refused.filter(|refused| **refused == prefix).count() >= REFUSALS_MAX {
@@ -46,16 +46,16 @@ impl Prefixes {
                 true => **net == prefix || holder.reserved.is_some(),
                 false => **net == prefix && is_replaced(holder),
             };
-            !yields && !self.is_within_another_of_its_own(**net, holder)
+            !yields && !self.is_nested_in_same_session(**net, holder)
         };
         if let Some((_, holder)) = overlapping(&self.held, prefix).find(in_the_way) {
             let user = holder.user.to_string();
             return Some(PrefixError::Taken { prefix, user });
         }
-        let rests = |(net, last): &(&Ipv6Net, &Last)| {
+        let rests = |(net, last): &(&Ipv6Net, &HoldDownEntry)| {
             let passes_on = self.users.matches(&last.user, claim.user)
-                || last.may_be_succeeded(self.resting.horizon(now, claim.horizon));
-            last.still_rests(now) && !(**net == prefix && passes_on)
+                || last.can_be_reassigned(self.resting.horizon(now, claim.horizon));
+            last.is_active(now) && !(**net == prefix && passes_on)
         };
         let (_, last) = overlapping(self.resting.all(), prefix).find(rests)?;
         let user = last.user.clone();
@@ -66,21 +66,21 @@ impl Prefixes {
     /// a different name.
     pub fn inherited_from(&self, now: Duration, prefix: Ipv6Net, user: &str) -> Option<&str> {
         let last = self.resting.all().get(&prefix)?;
-        (last.still_rests(now) && last.user != user).then_some(last.user.as_str())
+        (last.is_active(now) && last.user != user).then_some(last.user.as_str())
     }
 
     /// Returns an assigned or held-down network of a different length that overlaps `prefix`, and so prevents
     /// its allocation.
-    pub(super) fn blocks(&self, now: Duration, prefix: Ipv6Net) -> Option<Ipv6Net> {
+    pub(super) fn blocking_network(&self, now: Duration, prefix: Ipv6Net) -> Option<Ipv6Net> {
         let other = |net: &Ipv6Net| net.prefix_len() != prefix.prefix_len();
         let held = overlapping(&self.held, prefix).map(|(net, _)| *net);
-        let resting = overlapping(self.resting.all(), prefix).filter(|(_, last)| last.still_rests(now));
+        let resting = overlapping(self.resting.all(), prefix).filter(|(_, last)| last.is_active(now));
         held.chain(resting.map(|(net, _)| *net)).find(other)
     }
 
     /// Returns whether `net` lies inside the same session's other prefix. The table then tracks only the
     /// larger one.
-    fn is_within_another_of_its_own(&self, net: Ipv6Net, holder: &Holder) -> bool {
+    fn is_nested_in_same_session(&self, net: Ipv6Net, holder: &Holder) -> bool {
         let pair = self.of_session.get(&holder.session).copied().unwrap_or_default();
         pair.into_iter()
             .flatten()
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_addresses_in_common() {
+    fn overlapping_finds_supernets_and_subnets() {
         let all = [
             "2001:db8::/32",
             "2001:db8:5::/48",
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn the_search_finds_what_a_comparison_with_every_network_finds() {
+    fn overlap_search_matches_brute_force() {
         let block: Ipv6Net = "2001:db8::/50".parse().expect("a prefix");
         let all: Vec<_> = (50..=56)
             .flat_map(|length| block.subnets(length).expect("a length"))

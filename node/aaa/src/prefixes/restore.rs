@@ -4,17 +4,20 @@ use std::time::Duration;
 
 use holdfast_cluster::Table;
 use holdfast_cluster::records::SessionRow;
-use holdfast_lns::ipv6::net;
+use holdfast_lns::ipv6::to_ipv6_net;
 use holdfast_telemetry::names;
 
-use super::{Pair, Prefixes, Released, Use};
+use super::{PrefixKind, Prefixes, Released, SessionPrefixes};
 
 /// Returns the link prefix and the delegated prefix in a session's row.
-pub fn of_row(row: &SessionRow) -> Pair {
+pub fn prefixes_of_row(row: &SessionRow) -> SessionPrefixes {
     let Some(ppp) = &row.ppp else {
-        return Pair::default();
+        return SessionPrefixes::default();
     };
-    [net(ppp.link_prefix.as_ref()), net(ppp.delegated_prefix.as_ref())]
+    [
+        to_ipv6_net(ppp.link_prefix.as_ref()),
+        to_ipv6_net(ppp.delegated_prefix.as_ref()),
+    ]
 }
 
 impl Prefixes {
@@ -28,7 +31,7 @@ impl Prefixes {
     /// Prefixes in use are loaded later, when the forwarding tables are built.
     pub fn seed(&mut self, table: &Table, now: Duration) {
         for (prefix, rests_ms, user) in table.released_prefixes() {
-            let Some(prefix) = net(Some(&prefix)) else {
+            let Some(prefix) = to_ipv6_net(Some(&prefix)) else {
                 continue;
             };
             let user = names::text(&user);
@@ -37,14 +40,14 @@ impl Prefixes {
                 .restore(now, prefix, &user, rests_ms, table.applied());
             let is_free = !self.fixed.contains_key(&prefix) && !self.held.contains_key(&prefix);
             let earlier = self.released.get(&prefix).map(|released| released.rest);
-            let Some(shelf) = self.shelf_of(prefix).filter(|_| is_free) else {
+            let Some(shelf) = self.pool_of(prefix).filter(|_| is_free) else {
                 continue;
             };
             if let Some(earlier) = earlier {
-                shelf.stock.take_back(earlier, prefix);
+                shelf.stock.remove_released(earlier, prefix);
             }
-            shelf.stock.put(rest, prefix);
-            let purpose: Use = shelf.purpose;
+            shelf.stock.add_released(rest, prefix);
+            let purpose: PrefixKind = shelf.purpose;
             self.last.insert((purpose, self.users.key(&user)), prefix);
             self.released.insert(
                 prefix,

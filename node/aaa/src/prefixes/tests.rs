@@ -8,7 +8,7 @@ use super::*;
 
 const T: fn(u64) -> Duration = Duration::from_secs;
 const ANY: PrefixAssignment = PrefixAssignment::Pool(None);
-const NONE: Pair = [None, None];
+const NONE: SessionPrefixes = [None, None];
 
 fn net(text: &str) -> Ipv6Net {
     text.parse().expect("a prefix")
@@ -62,16 +62,16 @@ fn all(_: Group) -> bool {
 
 use holdfast_protocol::Group;
 
-fn seat(group: Group) -> Seat<'static> {
-    Seat {
+fn request_for_group(group: Group) -> AllocationRequest<'static> {
+    AllocationRequest {
         group,
         is_own: &all,
         horizon: u64::MAX,
     }
 }
 
-fn claim(session: SessionIds, user: &str, conflict: AddressConflict) -> Claim<'_> {
-    Claim {
+fn claim(session: SessionIds, user: &str, conflict: AddressConflict) -> FixedAddressClaim<'_> {
+    FixedAddressClaim {
         user,
         session,
         conflict,
@@ -86,9 +86,9 @@ impl Prefixes {
         now: Duration,
         session: SessionIds,
         user: &str,
-        purpose: Use,
+        purpose: PrefixKind,
         wish: &PrefixAssignment,
-        seat: Seat<'_>,
+        seat: AllocationRequest<'_>,
     ) -> Result<Option<Ipv6Net>, PrefixError> {
         let claim = claim(session, user, AddressConflict::default());
         match wish {
@@ -102,23 +102,37 @@ impl Prefixes {
 
 /// Allocates a link prefix for a session of group 1.
 fn link(prefixes: &mut Prefixes, now: u64, session: u16, user: &str) -> Ipv6Net {
-    let assigned = prefixes.assign(T(now), key(session), user, Use::Link, &ANY, seat(Group::new(1)));
+    let assigned = prefixes.assign(
+        T(now),
+        key(session),
+        user,
+        PrefixKind::Link,
+        &ANY,
+        request_for_group(Group::new(1)),
+    );
     assigned.expect("one is free").expect("there is a pool")
 }
 
 #[test]
-fn each_session_gets_one_of_its_own_of_each_kind_from_its_groups_slice() {
+fn sessions_get_distinct_prefixes_from_their_groups_slice() {
     let mut prefixes = Prefixes::new(&[pool("p", &["2001:db8:100::/48"], &["2001:db8:200::/40"])], &[]);
     let assigned = [
-        (1, Use::Link),
-        (1, Use::Delegated),
-        (2, Use::Link),
-        (2, Use::Delegated),
+        (1, PrefixKind::Link),
+        (1, PrefixKind::Delegated),
+        (2, PrefixKind::Link),
+        (2, PrefixKind::Delegated),
     ]
     .map(|(session, purpose)| {
         let user = format!("user {session}");
         prefixes
-            .assign(T(0), key(session), &user, purpose, &ANY, seat(Group::new(1)))
+            .assign(
+                T(0),
+                key(session),
+                &user,
+                purpose,
+                &ANY,
+                request_for_group(Group::new(1)),
+            )
             .expect("one is free")
     });
     let expected = [
@@ -137,7 +151,7 @@ fn each_session_gets_one_of_its_own_of_each_kind_from_its_groups_slice() {
 }
 
 #[test]
-fn a_session_that_asks_again_has_the_same() {
+fn repeated_request_of_a_session_returns_the_same_prefix() {
     let mut prefixes = Prefixes::new(&[pool("p", &["2001:db8:100::/48"], &[])], &[]);
     let first = link(&mut prefixes, 0, 1, "ada");
     assert_eq!(link(&mut prefixes, 1, 1, "ada"), first);
@@ -151,10 +165,17 @@ fn a_session_that_asks_again_has_the_same() {
 }
 
 #[test]
-fn no_pool_is_no_prefix_but_a_name_that_is_not_there_is_an_error() {
+fn missing_prefix_pool_is_an_error_only_if_it_was_named() {
     let mut prefixes = Prefixes::new(&[pool("p", &["2001:db8:100::/48"], &[])], &[]);
     let mut assign = |wish: &PrefixAssignment| {
-        prefixes.assign(T(0), key(1), "ada", Use::Delegated, wish, seat(Group::new(1)))
+        prefixes.assign(
+            T(0),
+            key(1),
+            "ada",
+            PrefixKind::Delegated,
+            wish,
+            request_for_group(Group::new(1)),
+        )
     };
     assert_eq!(assign(&ANY), Ok(None));
     let named = PrefixAssignment::Pool(Some("p".to_owned()));
@@ -162,7 +183,7 @@ fn no_pool_is_no_prefix_but_a_name_that_is_not_there_is_an_error() {
 }
 
 #[test]
-fn the_last_one_is_found_and_then_there_is_none() {
+fn pool_assigns_every_prefix_and_then_reports_exhaustion() {
     let mut prefixes = Prefixes::new(&[pool("p", &["2001:db8:100::/62"], &[])], &[]);
     let mut given: Vec<_> = (1..=4)
         .map(|session| link(&mut prefixes, 0, session, &session.to_string()))
@@ -170,7 +191,14 @@ fn the_last_one_is_found_and_then_there_is_none() {
     given.sort();
     given.dedup();
     assert_eq!(given.len(), 4);
-    let refused = prefixes.assign(T(0), key(5), "5", Use::Link, &ANY, seat(Group::new(1)));
+    let refused = prefixes.assign(
+        T(0),
+        key(5),
+        "5",
+        PrefixKind::Link,
+        &ANY,
+        request_for_group(Group::new(1)),
+    );
     assert_eq!(
         refused,
         Err(PrefixError::Exhausted {
@@ -182,52 +210,68 @@ fn the_last_one_is_found_and_then_there_is_none() {
 }
 
 #[test]
-fn a_released_prefix_rests_for_others_and_its_user_has_it_back_at_once() {
+fn released_prefix_is_held_down_except_for_its_previous_user() {
     let mut prefixes = Prefixes::new(&[pool("p", &["2001:db8:100::/64"], &[])], &[]);
     let only = link(&mut prefixes, 0, 1, "ada");
     prefixes.settle(T(0), 1, key(1), "ada", NONE, [Some(only), None]);
     prefixes.settle(T(10), 2, key(1), "", [Some(only), None], NONE);
     assert_eq!(prefixes.status(T(10))[0].resting, 1);
-    let mut other = |now: u64| prefixes.assign(T(now), key(2), "bob", Use::Link, &ANY, seat(Group::new(1)));
+    let mut other = |now: u64| {
+        prefixes.assign(
+            T(now),
+            key(2),
+            "bob",
+            PrefixKind::Link,
+            &ANY,
+            request_for_group(Group::new(1)),
+        )
+    };
     assert!(other(11).is_err() && other(40).is_err());
     assert_eq!(link(&mut prefixes, 12, 3, "ada"), only);
     prefixes.abandon(key(3));
     assert_eq!(
-        prefixes.assign(T(60), key(2), "bob", Use::Link, &ANY, seat(Group::new(1))),
+        prefixes.assign(
+            T(60),
+            key(2),
+            "bob",
+            PrefixKind::Link,
+            &ANY,
+            request_for_group(Group::new(1))
+        ),
         Ok(Some(only))
     );
 }
 
 #[test]
-fn nobody_gets_one_before_every_node_has_applied_its_release() {
+fn prefix_is_not_reassigned_before_all_nodes_apply_the_release() {
     let mut prefixes = Prefixes::new(&[pool("p", &["2001:db8:100::/64"], &[])], &[]);
     prefixes.set_isolation_wait(T(600));
     let only = link(&mut prefixes, 0, 1, "ada");
     prefixes.settle(T(0), 1, key(1), "ada", NONE, [Some(only), None]);
     prefixes.settle(T(10), 7, key(1), "", [Some(only), None], NONE);
-    let behind = Seat {
+    let behind = AllocationRequest {
         horizon: 6,
-        ..seat(Group::new(1))
+        ..request_for_group(Group::new(1))
     };
-    let mut other = |now: u64, seat| prefixes.assign(T(now), key(2), "bob", Use::Link, &ANY, seat);
+    let mut other = |now: u64, seat| prefixes.assign(T(now), key(2), "bob", PrefixKind::Link, &ANY, seat);
     assert!(other(60, behind).is_err());
-    assert!(other(60, Seat { horizon: 7, ..behind }).is_ok());
+    assert!(other(60, AllocationRequest { horizon: 7, ..behind }).is_ok());
     prefixes.abandon(key(2));
     assert!(
         prefixes
-            .assign(T(700), key(3), "eve", Use::Link, &ANY, behind)
+            .assign(T(700), key(3), "eve", PrefixKind::Link, &ANY, behind)
             .is_ok()
     );
 }
 
 #[test]
-fn what_was_reserved_and_came_to_nothing_is_free() {
+fn abandoned_or_expired_reservation_is_freed() {
     let mut prefixes = Prefixes::new(&[pool("p", &["2001:db8:100::/64"], &[])], &[]);
     let only = link(&mut prefixes, 0, 1, "ada");
     prefixes.abandon(key(1));
     assert_eq!(link(&mut prefixes, 0, 2, "bob"), only);
     // A reservation that is never cancelled expires.
-    let late = RESERVATION_LIFE.as_secs();
+    let late = RESERVATION_TIMEOUT.as_secs();
     assert_eq!(link(&mut prefixes, late, 3, "eve"), only);
     // A prefix in use is not freed.
     prefixes.settle(T(late), 1, key(3), "eve", NONE, [Some(only), None]);
@@ -236,7 +280,7 @@ fn what_was_reserved_and_came_to_nothing_is_free() {
 }
 
 #[test]
-fn what_the_table_refuses_is_not_tried_again_at_once() {
+fn prefix_rejected_by_the_table_is_held_down() {
     let mut prefixes = Prefixes::new(&[pool("p", &["2001:db8:100::/63"], &[])], &[]);
     let first = link(&mut prefixes, 0, 1, "ada");
     prefixes.refused(T(0), 9, key(1));
@@ -245,18 +289,32 @@ fn what_the_table_refuses_is_not_tried_again_at_once() {
     prefixes.settle(T(1), 10, key(1), "ada", NONE, [Some(second), None]);
     assert!(
         prefixes
-            .assign(T(1), key(2), "bob", Use::Link, &ANY, seat(Group::new(1)))
+            .assign(
+                T(1),
+                key(2),
+                "bob",
+                PrefixKind::Link,
+                &ANY,
+                request_for_group(Group::new(1))
+            )
             .is_err()
     );
     assert!(
         prefixes
-            .assign(T(60), key(2), "bob", Use::Link, &ANY, seat(Group::new(1)))
+            .assign(
+                T(60),
+                key(2),
+                "bob",
+                PrefixKind::Link,
+                &ANY,
+                request_for_group(Group::new(1))
+            )
             .is_ok()
     );
 }
 
 #[test]
-fn a_fixed_prefix_is_its_users_alone_and_a_redial_takes_it_from_the_stale_session() {
+fn fixed_prefix_is_exclusive_and_moves_to_the_users_new_session() {
     let fixed = net("2001:db8:200::/56");
     let pools = [pool("p", &[], &["2001:db8:200::/55"])];
     let mut prefixes = Prefixes::new(&pools, &[user("ada", "2001:db8:200::/56")]);
@@ -266,9 +324,9 @@ fn a_fixed_prefix_is_its_users_alone_and_a_redial_takes_it_from_the_stale_sessio
             T(0),
             key(session),
             user,
-            Use::Delegated,
+            PrefixKind::Delegated,
             wish,
-            seat(Group::new(1)),
+            request_for_group(Group::new(1)),
         )
     };
     // Others get the rest of the pool.
@@ -277,7 +335,14 @@ fn a_fixed_prefix_is_its_users_alone_and_a_redial_takes_it_from_the_stale_sessio
     assert_eq!(assign(3, "ada", &wish), Ok(Some(fixed)));
     assert!(matches!(assign(4, "eve", &wish), Err(PrefixError::Taken { .. })));
     prefixes.settle(T(1), 1, key(3), "ada", NONE, [None, Some(fixed)]);
-    let again = prefixes.assign(T(2), key(5), "ada", Use::Delegated, &wish, seat(Group::new(1)));
+    let again = prefixes.assign(
+        T(2),
+        key(5),
+        "ada",
+        PrefixKind::Delegated,
+        &wish,
+        request_for_group(Group::new(1)),
+    );
     assert_eq!((again, prefixes.user_of(fixed)), (Ok(Some(fixed)), Some(key(3))));
     // The table moves the prefix to the new session, and the end of the stale session does not free it.
     prefixes.settle(T(3), 2, key(5), "ada", NONE, [None, Some(fixed)]);
@@ -286,7 +351,7 @@ fn a_fixed_prefix_is_its_users_alone_and_a_redial_takes_it_from_the_stale_sessio
 }
 
 #[test]
-fn a_reload_takes_nobodys_prefix_away() {
+fn reload_keeps_existing_prefixes() {
     let mut prefixes = Prefixes::new(&[pool("p", &["2001:db8:100::/63"], &[])], &[]);
     let first = link(&mut prefixes, 0, 1, "ada");
     prefixes.settle(T(0), 1, key(1), "ada", NONE, [Some(first), None]);
@@ -305,15 +370,15 @@ fn fixed(prefixes: &mut Prefixes, now: u64, session: u16, user: &str, wish: &str
         T(now),
         key(session),
         user,
-        Use::Delegated,
+        PrefixKind::Delegated,
         &wish,
-        seat(Group::new(1)),
+        request_for_group(Group::new(1)),
     );
     assigned.map(drop)
 }
 
 #[test]
-fn a_part_of_what_another_has_cannot_be_had() {
+fn prefix_overlapping_another_session_is_rejected() {
     let mut prefixes = Prefixes::new(&[], &[]);
     let his = [Some(net("2001:db8:5:1::/64")), Some(net("2001:db8:5::/56"))];
     prefixes.settle(T(0), 1, key(1), "ada", NONE, his);
@@ -349,7 +414,7 @@ fn a_part_of_what_another_has_cannot_be_had() {
 }
 
 #[test]
-fn pools_pass_over_what_lies_within_a_prefix_that_was_given_by_name() {
+fn pool_skips_prefixes_that_overlap_a_fixed_prefix() {
     let mut prefixes = Prefixes::new(&[pool("p", &["2001:db8:100::/62"], &[])], &[]);
     // Fixed prefixes cover half of the pool, and a part of another /64.
     prefixes.settle(
@@ -369,12 +434,19 @@ fn pools_pass_over_what_lies_within_a_prefix_that_was_given_by_name() {
         [None, Some(net("2001:db8:100:2::/72"))],
     );
     assert_eq!(link(&mut prefixes, 1, 3, "eve"), net("2001:db8:100:3::/64"));
-    let full = prefixes.assign(T(1), key(4), "cid", Use::Link, &ANY, seat(Group::new(1)));
+    let full = prefixes.assign(
+        T(1),
+        key(4),
+        "cid",
+        PrefixKind::Link,
+        &ANY,
+        request_for_group(Group::new(1)),
+    );
     assert!(matches!(full, Err(PrefixError::Exhausted { .. })), "{full:?}");
 }
 
 #[test]
-fn a_session_goes_on_without_a_prefix_that_the_table_refuses_it() {
+fn fixed_prefix_is_given_up_after_two_table_rejections() {
     let mut prefixes = Prefixes::new(&[], &[]);
     let wish = "2001:db8:5::/56";
     assert_eq!(fixed(&mut prefixes, 0, 1, "ada", wish), Ok(()));
@@ -404,7 +476,7 @@ fn a_session_goes_on_without_a_prefix_that_the_table_refuses_it() {
 }
 
 #[test]
-fn the_policy_applies_to_an_identical_prefix_and_never_to_an_overlapping_one() {
+fn conflict_policy_replaces_identical_but_not_overlapping_prefixes() {
     use AddressConflict::{Refuse, Replace, ReplaceSameUser};
     let (held, wider, narrower) = ("2001:db8:5::/56", "2001:db8:5::/48", "2001:db8:5::/60");
     for (conflict, user, wish, replaces) in [
@@ -424,7 +496,7 @@ fn the_policy_applies_to_an_identical_prefix_and_never_to_an_overlapping_one() {
                 prefixes.settle(T(0), 1, key(1), "ada", NONE, [None, Some(net(held))]);
             }
             let claim = claim(key(2), user, conflict);
-            let outcome = prefixes.reserve_fixed(T(1), Use::Delegated, net(wish), claim, None);
+            let outcome = prefixes.reserve_fixed(T(1), PrefixKind::Delegated, net(wish), claim, None);
             let displaced = outcome.ok().map(|it| it.map(|it| (it.session, it.is_pending)));
             let expected = replaces.then_some(Some((key(1), is_pending)));
             assert_eq!(displaced, expected, "{conflict:?}, {user}, {wish}");
@@ -439,8 +511,8 @@ fn a_login_replaces_one_session_at_most() {
     prefixes.settle(T(0), 1, key(1), "ada", NONE, [None, Some(delegated)]);
     prefixes.settle(T(0), 1, key(2), "bob", NONE, [Some(link), None]);
     let claim = claim(key(3), "eve", AddressConflict::Replace);
-    let first = prefixes.reserve_fixed(T(1), Use::Delegated, delegated, claim, None);
-    let second = prefixes.reserve_fixed(T(1), Use::Link, link, claim, first.expect("replaces ada"));
+    let first = prefixes.reserve_fixed(T(1), PrefixKind::Delegated, delegated, claim, None);
+    let second = prefixes.reserve_fixed(T(1), PrefixKind::Link, link, claim, first.expect("replaces ada"));
     assert!(matches!(second, Err(PrefixError::Taken { .. })), "{second:?}");
 }
 

@@ -11,7 +11,7 @@ const ENCAPSULATION: u32 = 144;
 const INTERWORKED: u32 = 254;
 
 /// Appends the RADIUS attributes for a session's access line AVPs.
-pub fn attributes<'a>(packet: &mut Builder, line: impl IntoIterator<Item = &'a LineAttribute>) {
+pub fn append_attributes<'a>(packet: &mut Builder, line: impl IntoIterator<Item = &'a LineAttribute>) {
     for LineAttribute { number, value } in line {
         let Ok(kind) = u8::try_from(*number) else { continue };
         match (*number, &value[..]) {
@@ -41,7 +41,7 @@ mod tests {
     use crate::radius::{Code, Packet};
 
     #[test]
-    fn each_as_rfc_4679_has_it() {
+    fn access_line_avps_are_encoded_as_in_rfc_4679() {
         let attribute = |number, value: &[u8]| LineAttribute {
             number,
             value: value.to_vec(),
@@ -55,8 +55,8 @@ mod tests {
             attribute(254, &[0, 0, 0, 1]),
         ];
         let mut builder = Builder::new(Code::ACCESS_REQUEST, 1);
-        attributes(&mut builder, &line);
-        attributes(&mut builder, &[attribute(254, &[0; 4])]);
+        append_attributes(&mut builder, &line);
+        append_attributes(&mut builder, &[attribute(254, &[0; 4])]);
         let octets = builder.finish_request(b"s").expect("it fits");
         let packet = Packet::parse(&octets).expect("well formed");
         let sent: Vec<(u8, Vec<u8>)> = packet

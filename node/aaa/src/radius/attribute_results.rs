@@ -8,7 +8,7 @@ use crate::policy::UnknownPolicy;
 
 /// An attribute and the outcome of processing it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Finding<'a> {
+pub struct AttributeResult<'a> {
     /// The attribute.
     pub item: Item<'a>,
     /// What Holdfast does with it.
@@ -44,7 +44,7 @@ impl Outcome {
     }
 }
 
-impl Finding<'_> {
+impl AttributeResult<'_> {
     /// The attribute's effect, or the reason why it has none.
     pub fn detail(&self) -> String {
         match &self.outcome {
@@ -56,7 +56,7 @@ impl Finding<'_> {
     }
 }
 
-impl fmt::Display for Finding<'_> {
+impl fmt::Display for AttributeResult<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.item.name, self.detail())
     }

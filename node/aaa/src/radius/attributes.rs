@@ -7,10 +7,10 @@ use ipnet::Ipv6Net;
 
 use super::authenticator;
 use super::error::{TooLong, WrongValue};
-use super::packet::{ATTRIBUTE_HEADER, HEADER, LONGEST};
+use super::packet::{ATTRIBUTE_HEADER, HEADER, MAX_PACKET_LEN};
 
 /// Maximum length of an attribute value in octets.
-pub const LONGEST_VALUE: usize = 253;
+pub const MAX_VALUE_LEN: usize = 253;
 /// The highest valid tag value (RFC 2868 §3.1).
 const LAST_TAG: u8 = 0x1f;
 
@@ -233,13 +233,13 @@ impl Builder {
 
     /// Appends an attribute, truncated to the maximum length. Use this for externally supplied values.
     pub fn clipped(&mut self, kind: u8, value: &[u8]) -> &mut Self {
-        self.octets(kind, &value[..value.len().min(LONGEST_VALUE)])
+        self.octets(kind, &value[..value.len().min(MAX_VALUE_LEN)])
     }
 
     /// Appends an attribute with a raw value.
     pub fn octets(&mut self, kind: u8, value: &[u8]) -> &mut Self {
-        let fits =
-            value.len() <= LONGEST_VALUE && self.octets.len() + ATTRIBUTE_HEADER + value.len() <= LONGEST;
+        let fits = value.len() <= MAX_VALUE_LEN
+            && self.octets.len() + ATTRIBUTE_HEADER + value.len() <= MAX_PACKET_LEN;
         match u8::try_from(value.len() + ATTRIBUTE_HEADER) {
             Ok(_) if value.is_empty() => {}
             Ok(length) if fits => {
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn values_of_each_type() {
+    fn values_of_each_type_round_trip() {
         let secret = b"s";
         let net: Ipv6Net = "2001:db8:40::/44".parse().expect("a prefix");
         let octets = Builder::new(Code::ACCESS_ACCEPT, 1)
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn values_that_make_no_sense() {
+    fn malformed_values_are_rejected_or_normalized() {
         let wrong = |value: &[u8]| attribute(value).prefix().unwrap_err().expected;
         assert_eq!(wrong(&[0]), "must be an IPv6 prefix");
         assert_eq!(wrong(&[0, 129]), "must be an IPv6 prefix");
@@ -392,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn vendors_in_other_forms_end_quietly() {
+    fn vendor_parsing_stops_at_non_tlv_data() {
         let of = |value: &[u8]| -> Vec<(u8, usize)> {
             let outer = Attribute::new(attribute::VENDOR_SPECIFIC, value);
             outer.of_vendor().map(|a| (a.kind, a.value.len())).collect()
@@ -406,7 +406,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_named() {
+    fn overflow_error_names_the_attribute() {
         let mut long = Builder::new(Code::ACCESS_REQUEST, 0);
         assert_eq!(
             long.text(1, &"x".repeat(254)).finish_request(b"s"),
@@ -414,7 +414,7 @@ mod tests {
         );
         let mut many = Builder::new(Code::ACCESS_REQUEST, 0);
         for _ in 0..17 {
-            many.octets(25, &[0; LONGEST_VALUE]);
+            many.octets(25, &[0; MAX_VALUE_LEN]);
         }
         assert_eq!(many.finish_request(b"s"), Err(TooLong(25)));
         let mut vendor = Builder::new(Code::ACCESS_REQUEST, 0);
@@ -426,7 +426,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_is_read(
+        fn arbitrary_attributes_round_trip(
             attributes in prop::collection::vec((1..=255_u8, prop::collection::vec(any::<u8>(), 1..=253)), 0..12),
             id: u8,
         ) {
@@ -442,7 +442,7 @@ mod tests {
         }
 
         #[test]
-        fn prefixes_come_back(address: u128, bits in 0..=128_u8) {
+        fn ipv6_prefixes_round_trip(address: u128, bits in 0..=128_u8) {
             let net = Ipv6Net::new(address.into(), bits).expect("a length").trunc();
             let octets = Builder::new(Code::ACCESS_ACCEPT, 0).prefix(97, net).finish_request(b"s").expect("it fits");
             let read = Packet::parse(&octets).expect("well-formed").first(97).expect("one").prefix();

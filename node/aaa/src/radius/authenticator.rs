@@ -11,13 +11,13 @@ use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
 use super::attributes::Attribute;
-use super::error::Unverified;
+use super::error::VerifyError;
 use super::packet::{HEADER, Packet};
 
 /// Octets of a digest, of an authenticator and of a block of a hidden value.
 const BLOCK: usize = 16;
 /// Maximum length of a User-Password in octets (RFC 2865 §5.2).
-pub const LONGEST_PASSWORD: usize = 128;
+pub const MAX_PASSWORD_LEN: usize = 128;
 
 /// Computes MD5 over the packet and the secret, with `authenticator` in the Authenticator field. Pass the
 /// request's authenticator to get a Response Authenticator, or zeros to get the Request Authenticator of a
@@ -52,12 +52,12 @@ pub fn message_authenticator(
 /// Parses a request and checks that its sender has the shared secret. Verifies the authenticator of a signed
 /// request, and Message-Authenticator if present. Status-Server requires Message-Authenticator. An
 /// Access-Request without it is accepted, but is not authenticated.
-pub fn verify_request<'a>(octets: &'a [u8], secret: &[u8]) -> Result<Packet<'a>, Unverified> {
+pub fn verify_request<'a>(octets: &'a [u8], secret: &[u8]) -> Result<Packet<'a>, VerifyError> {
     let packet = Packet::parse(octets)?;
     let signed = match packet.code() {
         Code::ACCOUNTING_REQUEST | Code::COA_REQUEST | Code::DISCONNECT_REQUEST => true,
         Code::ACCESS_REQUEST | Code::STATUS_SERVER => false,
-        other => return Err(Unverified::Code(other.0)),
+        other => return Err(VerifyError::Code(other.0)),
     };
     let field = if signed { [0; 16] } else { packet.authenticator() };
     if signed {
@@ -65,7 +65,7 @@ pub fn verify_request<'a>(octets: &'a [u8], secret: &[u8]) -> Result<Packet<'a>,
     }
     let has_message_authenticator = check_message_authenticator(&packet, &field, secret)?;
     if packet.code() == Code::STATUS_SERVER && !has_message_authenticator {
-        return Err(Unverified::MessageAuthenticatorMissing);
+        return Err(VerifyError::MessageAuthenticatorMissing);
     }
     Ok(packet)
 }
@@ -79,15 +79,15 @@ pub fn verify_reply<'a>(
     secret: &[u8],
     request_authenticator: &[u8; 16],
     require_message_authenticator: bool,
-) -> Result<Packet<'a>, Unverified> {
+) -> Result<Packet<'a>, VerifyError> {
     let packet = Packet::parse(octets)?;
     check_signature(&packet, request_authenticator, secret)?;
     let has_message_authenticator = check_message_authenticator(&packet, request_authenticator, secret)?;
     if require_message_authenticator && !has_message_authenticator {
-        return Err(Unverified::MessageAuthenticatorMissing);
+        return Err(VerifyError::MessageAuthenticatorMissing);
     }
     if packet.first(attribute::PROXY_STATE).is_some() {
-        return Err(Unverified::ProxyState);
+        return Err(VerifyError::ProxyState);
     }
     Ok(packet)
 }
@@ -97,11 +97,11 @@ pub fn has_message_authenticator(packet: &Packet<'_>) -> bool {
     packet.first(attribute::MESSAGE_AUTHENTICATOR).is_some()
 }
 
-fn check_signature(packet: &Packet<'_>, field: &[u8; 16], secret: &[u8]) -> Result<(), Unverified> {
+fn check_signature(packet: &Packet<'_>, field: &[u8; 16], secret: &[u8]) -> Result<(), VerifyError> {
     let right = signature(packet.octets(), field, secret);
     match bool::from(right.ct_eq(&packet.authenticator())) {
         true => Ok(()),
-        false => Err(Unverified::Authenticator),
+        false => Err(VerifyError::Authenticator),
     }
 }
 
@@ -110,7 +110,7 @@ fn check_message_authenticator(
     packet: &Packet<'_>,
     field: &[u8; 16],
     secret: &[u8],
-) -> Result<bool, Unverified> {
+) -> Result<bool, VerifyError> {
     let mut found = packet
         .with_offsets()
         .filter(|(_, attribute)| attribute.kind == attribute::MESSAGE_AUTHENTICATOR);
@@ -118,19 +118,19 @@ fn check_message_authenticator(
         return Ok(false);
     };
     if attribute.value.len() != BLOCK || found.next().is_some() {
-        return Err(Unverified::MessageAuthenticator);
+        return Err(VerifyError::MessageAuthenticator);
     }
     let right = message_authenticator(packet.octets(), at, field, secret);
     match bool::from(right.ct_eq(attribute.value)) {
         true => Ok(true),
-        false => Err(Unverified::MessageAuthenticator),
+        false => Err(VerifyError::MessageAuthenticator),
     }
 }
 
 /// Encodes a User-Password value (RFC 2865 §5.2), padded with zeros to full blocks. Returns `None` if the
 /// password is too long.
 pub fn hide_password(password: &[u8], secret: &[u8], request_authenticator: &[u8; 16]) -> Option<Vec<u8>> {
-    if password.len() > LONGEST_PASSWORD {
+    if password.len() > MAX_PASSWORD_LEN {
         return None;
     }
     let mut padded = password.to_vec();
@@ -145,7 +145,7 @@ pub fn reveal_password(
     secret: &[u8],
     request_authenticator: &[u8; 16],
 ) -> Option<Zeroizing<Vec<u8>>> {
-    if hidden.is_empty() || hidden.len() > LONGEST_PASSWORD || !hidden.len().is_multiple_of(BLOCK) {
+    if hidden.is_empty() || hidden.len() > MAX_PASSWORD_LEN || !hidden.len().is_multiple_of(BLOCK) {
         return None;
     }
     let mut plain = reveal(hidden, secret, &[request_authenticator]);
@@ -221,27 +221,27 @@ pub fn reveal_salted(reply: &Packet<'_>, secret: &[u8], request_authenticator: &
 /// XORs each block with the MD5 of the secret and the previous hidden block. The first block uses `start`
 /// instead of a previous block.
 fn hide(blocks: &mut [u8], secret: &[u8], start: &[&[u8]]) {
-    let mut cover = cover(secret, start);
+    let mut cover = keystream_block(secret, start);
     for block in blocks.chunks_exact_mut(BLOCK) {
         block
             .iter_mut()
             .zip(cover)
             .for_each(|(octet, cover)| *octet ^= cover);
-        cover = self::cover(secret, &[block]);
+        cover = self::keystream_block(secret, &[block]);
     }
 }
 
 fn reveal(hidden: &[u8], secret: &[u8], start: &[&[u8]]) -> Zeroizing<Vec<u8>> {
-    let mut cover = cover(secret, start);
+    let mut cover = keystream_block(secret, start);
     let mut plain = Zeroizing::new(Vec::with_capacity(hidden.len()));
     for block in hidden.chunks_exact(BLOCK) {
         plain.extend(block.iter().zip(cover).map(|(octet, cover)| octet ^ cover));
-        cover = self::cover(secret, &[block]);
+        cover = self::keystream_block(secret, &[block]);
     }
     plain
 }
 
-fn cover(secret: &[u8], parts: &[&[u8]]) -> [u8; BLOCK] {
+fn keystream_block(secret: &[u8], parts: &[&[u8]]) -> [u8; BLOCK] {
     let start = Md5::new().chain_update(secret);
     let whole = parts.iter().fold(start, |digest, part| digest.chain_update(part));
     whole.finalize().into()
@@ -311,12 +311,12 @@ mod tests {
         let unsigned = &[&asked[..2], &[0, 20], &asked[4..20]].concat();
         assert_eq!(
             verify_request(unsigned, RFC_SECRET),
-            Err(Unverified::MessageAuthenticatorMissing)
+            Err(VerifyError::MessageAuthenticatorMissing)
         );
     }
 
     #[test]
-    fn accounting_request() {
+    fn accounting_request_matches_test_vector() {
         let expected =
             octets("040900294d40ec0507f6b774d032e68e2667588d2806000000012c0a61626364313233340105626f62");
         let written = Builder::new(Code::ACCOUNTING_REQUEST, 9)
@@ -328,12 +328,12 @@ mod tests {
         assert!(verify_request(&expected, SECRET).is_ok());
         assert_eq!(
             verify_request(&expected, b"another"),
-            Err(Unverified::Authenticator)
+            Err(VerifyError::Authenticator)
         );
     }
 
     #[test]
-    fn access_request_and_accept() {
+    fn access_request_and_accept_match_test_vectors() {
         let hidden = hide_password(b"hello", SECRET, &RANDOM).expect("short");
         let mut request = Builder::new(Code::ACCESS_REQUEST, 42);
         request.message_authenticator().text(1, "bob").octets(2, &hidden);
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn coa_request() {
+    fn coa_request_matches_test_vector() {
         let expected = octets(
             "2b050030958b9a7829a7c91dc04134d27e92188550129c0d039a33220d0f0392678caf0ff91a2c0a6162636431323334",
         );
@@ -363,12 +363,12 @@ mod tests {
             .expect("it fits");
         assert_eq!(
             verify_request(&signed, SECRET),
-            Err(Unverified::MessageAuthenticator)
+            Err(VerifyError::MessageAuthenticator)
         );
     }
 
     #[test]
-    fn tunnel_password() {
+    fn tunnel_password_matches_test_vector() {
         let attribute = octets("451501800151c46987f064f5cc6d01da6b297174ba");
         let hidden = hide_tunnel_password(b"tpass", [0x80, 1], SECRET, &RANDOM).expect("short");
         assert_eq!(hidden, attribute[3..]);
@@ -382,7 +382,7 @@ mod tests {
 
     /// A flipped bit, a wrong request authenticator and a wrong secret each invalidate a reply.
     #[test]
-    fn s_150_a_forged_reply_proves_nothing() {
+    fn s_150_forged_reply_fails_verification() {
         let accept = octets(ACCESS_ACCEPT);
         for at in 0..accept.len() {
             let mut forged = accept.clone();
@@ -394,17 +394,17 @@ mod tests {
         }
         assert_eq!(
             verify_reply(&accept, SECRET, &[0; 16], false),
-            Err(Unverified::Authenticator)
+            Err(VerifyError::Authenticator)
         );
         assert_eq!(
             verify_reply(&accept, b"other", &RANDOM, false),
-            Err(Unverified::Authenticator)
+            Err(VerifyError::Authenticator)
         );
     }
 
     /// An Access-Accept is rejected if it lacks a required Message-Authenticator or contains Proxy-State.
     #[test]
-    fn s_151_the_rules_against_blastradius() {
+    fn s_151_blastradius_mitigations_are_enforced() {
         let reply = |attributes: &[(u8, &[u8])]| {
             let mut builder = Builder::new(Code::ACCESS_ACCEPT, 1);
             for (kind, value) in attributes {
@@ -416,17 +416,17 @@ mod tests {
         assert!(verify_reply(&plain, SECRET, &RANDOM, false).is_ok());
         assert_eq!(
             verify_reply(&plain, SECRET, &RANDOM, true),
-            Err(Unverified::MessageAuthenticatorMissing)
+            Err(VerifyError::MessageAuthenticatorMissing)
         );
         let proxied = reply(&[(33, b"x")]);
         assert_eq!(
             verify_reply(&proxied, SECRET, &RANDOM, false),
-            Err(Unverified::ProxyState)
+            Err(VerifyError::ProxyState)
         );
         for wrong in [&[0_u8; 16][..], &[0; 15], &[0; 17]] {
             assert_eq!(
                 verify_reply(&reply(&[(80, wrong)]), SECRET, &RANDOM, false),
-                Err(Unverified::MessageAuthenticator)
+                Err(VerifyError::MessageAuthenticator)
             );
         }
         let mut twice = Builder::new(Code::ACCESS_ACCEPT, 1);
@@ -434,12 +434,12 @@ mod tests {
         let twice = twice.finish_reply(SECRET, &RANDOM).expect("it fits");
         assert_eq!(
             verify_reply(&twice, SECRET, &RANDOM, false),
-            Err(Unverified::MessageAuthenticator)
+            Err(VerifyError::MessageAuthenticator)
         );
     }
 
     #[test]
-    fn passwords_that_cannot_be() {
+    fn passwords_with_invalid_length_are_rejected() {
         assert_eq!(hide_password(&[b'x'; 129], SECRET, &RANDOM), None);
         assert_eq!(
             hide_password(b"", SECRET, &RANDOM).map(|hidden| hidden.len()),
@@ -451,14 +451,14 @@ mod tests {
     }
 
     #[test]
-    fn a_client_is_asked_nothing() {
+    fn verify_request_rejects_a_reply_code() {
         let accept = octets(ACCESS_ACCEPT);
-        assert_eq!(verify_request(&accept, SECRET), Err(Unverified::Code(2)));
+        assert_eq!(verify_request(&accept, SECRET), Err(VerifyError::Code(2)));
     }
 
     proptest! {
         #[test]
-        fn hidden_values_come_back(mut password in prop::collection::vec(any::<u8>(), 0..=128), secret: Vec<u8>, salt: [u8; 2]) {
+        fn hidden_passwords_round_trip(mut password in prop::collection::vec(any::<u8>(), 0..=128), secret: Vec<u8>, salt: [u8; 2]) {
             let hidden = hide_tunnel_password(&password, salt, &secret, &RANDOM).expect("short");
             let plain = reveal_tunnel_password(&hidden, &secret, &RANDOM).expect("one");
             prop_assert_eq!(plain.as_slice(), password.as_slice());
@@ -471,7 +471,7 @@ mod tests {
         }
 
         #[test]
-        fn any_octets_are_judged(received in prop::collection::vec(any::<u8>(), 0..200)) {
+        fn verification_does_not_panic_on_arbitrary_bytes(received in prop::collection::vec(any::<u8>(), 0..200)) {
             let _ = verify_request(&received, SECRET);
             let _ = verify_reply(&received, SECRET, &RANDOM, true);
         }

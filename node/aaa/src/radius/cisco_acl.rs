@@ -9,9 +9,9 @@ use holdfast_config::radius_attributes::{Direction, Family};
 use holdfast_dataplane::filter::Rule;
 use ipnet::{IpNet, Ipv4Net};
 
-const WRONG: &str = "must be an access list entry such as \"permit tcp any host 192.0.2.1 eq 80\"";
-const WILDCARD: &str = "has a wildcard mask that is not contiguous, which a filter cannot express";
-const OPTION: &str = "has a port, ICMP type or option that a filter cannot express";
+const SYNTAX_ERROR: &str = "must be an access list entry such as \"permit tcp any host 192.0.2.1 eq 80\"";
+const WILDCARD_ERROR: &str = "has a wildcard mask that is not contiguous, which a filter cannot express";
+const OPTION_ERROR: &str = "has a port, ICMP type or option that a filter cannot express";
 
 #[rustfmt::skip]
 const PORTS: &[(&str, u16)] = &[
@@ -44,13 +44,13 @@ type Parsed<T> = Result<T, &'static str>;
 pub struct Entry {
     permits: bool,
     protocol: String,
-    from: End,
-    to: End,
+    from: AclEndpoint,
+    to: AclEndpoint,
     options: String,
 }
 
 #[derive(Clone, Debug, Default)]
-struct End {
+struct AclEndpoint {
     /// `None` for any address.
     net: Option<IpNet>,
     /// The ports in filter rule syntax. Empty for any port.
@@ -73,8 +73,8 @@ impl Entry {
         Self {
             permits: false,
             protocol: "ip".to_owned(),
-            from: End::default(),
-            to: End::default(),
+            from: AclEndpoint::default(),
+            to: AclEndpoint::default(),
             options: String::new(),
         }
     }
@@ -88,7 +88,7 @@ impl Entry {
             Some("permit") => true,
             Some("deny") => false,
             Some("remark") => return Ok(None),
-            _ => return Err(WRONG),
+            _ => return Err(SYNTAX_ERROR),
         };
         let is_standard = words
             .peek()
@@ -96,8 +96,8 @@ impl Entry {
         if is_standard {
             entry.from.net = network(&mut words, true)?;
         } else {
-            entry.protocol = protocol(words.next().ok_or(WRONG)?, family);
-            (entry.from, entry.to) = (end(&mut words)?, end(&mut words)?);
+            entry.protocol = protocol(words.next().ok_or(SYNTAX_ERROR)?, family);
+            (entry.from, entry.to) = (parse_endpoint(&mut words)?, parse_endpoint(&mut words)?);
         }
         entry.options = options(words, &entry.protocol)?;
         let rule = entry.rule(Direction::Up, Some(family));
@@ -105,14 +105,14 @@ impl Entry {
         let is_of_family = |net: IpNet| net.addr().is_ipv4() == (family == Family::V4);
         match rule.parse::<Rule>().is_ok() && nets.into_iter().flatten().all(is_of_family) {
             true => Ok(Some(entry)),
-            false => Err(WRONG),
+            false => Err(SYNTAX_ERROR),
         }
     }
 
     /// Formats the entry as a filter rule. `any` matches only the family `only` if that is set, and both
     /// families otherwise.
     pub fn rule(&self, direction: Direction, only: Option<Family>) -> String {
-        let end = |end: &End| match (end.net, only) {
+        let end = |end: &AclEndpoint| match (end.net, only) {
             (Some(net), _) => format!("{net}{}", end.ports),
             (None, Some(Family::V4)) => format!("0.0.0.0/0{}", end.ports),
             (None, Some(Family::V6)) => format!("::/0{}", end.ports),
@@ -144,33 +144,33 @@ fn protocol(word: &str, family: Family) -> String {
     .to_owned()
 }
 
-fn end(words: &mut Words<'_>) -> Parsed<End> {
-    Ok(End {
+fn parse_endpoint(words: &mut Words<'_>) -> Parsed<AclEndpoint> {
+    Ok(AclEndpoint {
         net: network(words, false)?,
         ports: ports(words)?,
     })
 }
 
-/// Parses `any`, `host ADDRESS`, `ADDRESS/LENGTH` or `ADDRESS WILDCARD`. A standard list may omit the
+/// Parses `any`, `host ADDRESS`, `ADDRESS/LENGTH` or `ADDRESS WILDCARD_ERROR`. A standard list may omit the
 /// wildcard.
 fn network(words: &mut Words<'_>, is_standard: bool) -> Parsed<Option<IpNet>> {
-    let net: IpNet = match words.next().ok_or(WRONG)? {
+    let net: IpNet = match words.next().ok_or(SYNTAX_ERROR)? {
         "any" => return Ok(None),
         "host" => words
             .next()
             .and_then(|word| word.parse::<IpAddr>().ok())
-            .ok_or(WRONG)?
+            .ok_or(SYNTAX_ERROR)?
             .into(),
-        word if word.contains('/') => word.parse().map_err(|_| WRONG)?,
+        word if word.contains('/') => word.parse().map_err(|_| SYNTAX_ERROR)?,
         word => {
-            let address: Ipv4Addr = word.parse().map_err(|_| WRONG)?;
+            let address: Ipv4Addr = word.parse().map_err(|_| SYNTAX_ERROR)?;
             let wildcard = match words.next_if(|word| word.contains('.')) {
-                Some(word) => word.parse().map_err(|_| WRONG)?,
+                Some(word) => word.parse().map_err(|_| SYNTAX_ERROR)?,
                 None if is_standard => Ipv4Addr::UNSPECIFIED,
-                None => return Err(WRONG),
+                None => return Err(SYNTAX_ERROR),
             };
             Ipv4Net::with_netmask(address, !wildcard)
-                .map_err(|_| WILDCARD)?
+                .map_err(|_| WILDCARD_ERROR)?
                 .into()
         }
     };
@@ -196,7 +196,7 @@ fn ports(words: &mut Words<'_>) -> Parsed<String> {
         _ => Vec::new(),
     };
     match ranges.is_empty() {
-        true => Err(OPTION),
+        true => Err(OPTION_ERROR),
         false => Ok(format!(" {}", ranges.join(","))),
     }
 }
@@ -218,7 +218,7 @@ fn options(mut words: Words<'_>, protocol: &str) -> Parsed<String> {
             "fragments" => " frag",
             // Logging does not affect matching, so it is ignored. The filter's counters show denied packets.
             "log" | "log-input" => "",
-            _ => return Err(OPTION),
+            _ => return Err(OPTION_ERROR),
         };
     }
     Ok(options)
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn usual_entries() {
+    fn common_acl_entries_are_translated() {
         for (entry, expected) in [
             (
                 "permit ip any host 192.0.2.80",
@@ -300,22 +300,22 @@ mod tests {
     }
 
     #[test]
-    fn what_a_filter_cannot_express_is_an_error() {
+    fn untranslatable_acl_entries_are_errors() {
         for (entry, expected) in [
-            ("permit ip any 10.0.0.0 0.255.0.255", WILDCARD),
-            ("permit ip any 10.0.0.0 255.0.0.0", WILDCARD),
-            ("permit ip any any dscp ef", OPTION),
-            ("permit ip any any time-range night", OPTION),
-            ("permit icmp any any 3 4", OPTION),
-            ("permit icmp any any packet-too-big", OPTION),
-            ("deny tcp any any eq nosuchport", OPTION),
-            ("deny tcp any any lt 0", OPTION),
-            ("deny tcp any any range 9 1", WRONG),
-            ("deny ip any any eq 25", WRONG),
-            ("permit ip any", WRONG),
-            ("permit ip any 192.0.2.1", WRONG),
-            ("permit ip any host 2001:db8::1", WRONG),
-            ("permit ip object-group a any", WRONG),
+            ("permit ip any 10.0.0.0 0.255.0.255", WILDCARD_ERROR),
+            ("permit ip any 10.0.0.0 255.0.0.0", WILDCARD_ERROR),
+            ("permit ip any any dscp ef", OPTION_ERROR),
+            ("permit ip any any time-range night", OPTION_ERROR),
+            ("permit icmp any any 3 4", OPTION_ERROR),
+            ("permit icmp any any packet-too-big", OPTION_ERROR),
+            ("deny tcp any any eq nosuchport", OPTION_ERROR),
+            ("deny tcp any any lt 0", OPTION_ERROR),
+            ("deny tcp any any range 9 1", SYNTAX_ERROR),
+            ("deny ip any any eq 25", SYNTAX_ERROR),
+            ("permit ip any", SYNTAX_ERROR),
+            ("permit ip any 192.0.2.1", SYNTAX_ERROR),
+            ("permit ip any host 2001:db8::1", SYNTAX_ERROR),
+            ("permit ip object-group a any", SYNTAX_ERROR),
         ] {
             assert_eq!(rule(entry, Family::V4), Err(expected), "{entry}");
         }

@@ -18,8 +18,8 @@ use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use super::request::{Content, NasIdentity};
-use super::{TooLong, Unverified, authenticator};
+use super::request::{NasIdentity, RequestContent};
+use super::{TooLong, VerifyError, authenticator};
 
 mod congestion_window;
 mod discarded_reply;
@@ -34,27 +34,27 @@ mod settings;
 mod status_server;
 mod tls_watchdog;
 
-pub use discarded_reply::Discarded;
-pub use endpoint::{Counts, EndpointId};
+pub use discarded_reply::DiscardedReply;
+pub use endpoint::{EndpointId, ServerCounters};
 pub use health::Health;
 pub use identifiers::SOCKETS_MAX;
 pub use settings::{EndpointSettings, Purpose, Settings};
 
-use endpoint::{Endpoint, Use};
+use endpoint::{Endpoint, IdentifierUse};
 use exchange::Exchange;
 use health::Event;
 
 /// Maximum pending requests. Further requests fail immediately.
 pub const EXCHANGES_MAX: usize = 65_536;
 /// Maximum retransmission timeout (MRT in RFC 5080 §2.2.1).
-const LONGEST_WAIT: Duration = Duration::from_secs(16);
+const MAX_RETRANSMIT_TIMEOUT: Duration = Duration::from_secs(16);
 
 /// A source of 16 unpredictable bytes per call.
 pub type Random<'a> = &'a mut dyn FnMut() -> [u8; 16];
 
 /// A request for the RADIUS client to send.
 #[derive(Clone, Debug)]
-pub struct Ask {
+pub struct RadiusRequest {
     /// Identifies the request in its outcome. An identical request with the same token joins the pending one,
     /// and a different request replaces it.
     pub token: u64,
@@ -63,7 +63,7 @@ pub struct Ask {
     /// Authentication or accounting.
     pub purpose: Purpose,
     /// The packet's attributes.
-    pub content: Content,
+    pub content: RequestContent,
     /// Overall timeout, across all servers and retransmissions.
     pub patience: Duration,
     /// The request is cancelled when the caller drops the last strong reference. With `None`, it is never
@@ -73,7 +73,7 @@ pub struct Ask {
     pub lac: Option<IpAddr>,
 }
 
-impl Ask {
+impl RadiusRequest {
     pub(super) fn is_wanted(&self) -> bool {
         let wanted = self.wanted.as_ref();
         wanted.is_none_or(|wanted| wanted.strong_count() > 0)
@@ -82,7 +82,7 @@ impl Ask {
 
 /// Why the client did not accept a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum AskError {
+pub enum SubmitError {
     /// [`EXCHANGES_MAX`] requests are already pending.
     #[error("{EXCHANGES_MAX} RADIUS requests are already in progress")]
     TooMany,
@@ -123,7 +123,7 @@ pub enum Output {
         /// The request's token.
         token: u64,
         /// The last reply that failed verification, or `None` if there was no reply at all.
-        discarded: Option<Discarded>,
+        discarded: Option<DiscardedReply>,
     },
     /// A request was dropped because its caller no longer waits for the reply.
     Unwanted {
@@ -144,14 +144,14 @@ pub enum Output {
         to: Health,
         /// Set if the server's last reply failed verification, which shows that the server is reachable
         /// despite its state.
-        discarded: Option<Discarded>,
+        discarded: Option<DiscardedReply>,
     },
     /// A reply was dropped.
     Dropped {
         /// The server that the reply appears to come from.
         server: String,
         /// The check that failed.
-        why: Unverified,
+        why: VerifyError,
     },
     /// A request was queued because its server has the maximum number of requests in flight.
     NoRoom,
@@ -180,7 +180,7 @@ pub struct ServerState {
     /// Number of requests and probes in flight.
     pub outstanding: usize,
     /// Packet counters.
-    pub counts: Counts,
+    pub counts: ServerCounters,
 }
 
 /// The RADIUS client's state machine, with all servers and pending requests.
@@ -258,7 +258,7 @@ impl Client {
     }
 
     /// Submits a request. The result is reported as [`Output::Answered`] or [`Output::Unanswered`].
-    pub fn ask(&mut self, now: Duration, random: Random<'_>, ask: Ask) -> Result<(), AskError> {
+    pub fn ask(&mut self, now: Duration, random: Random<'_>, ask: RadiusRequest) -> Result<(), SubmitError> {
         if let Some(known) = self.exchanges.get_mut(&ask.token) {
             if known.ask.purpose == ask.purpose && known.ask.content.is_same(&ask.content) {
                 known.ask.wanted = ask.wanted;
@@ -267,11 +267,11 @@ impl Client {
             self.forget(ask.token);
         }
         if self.exchanges.len() >= EXCHANGES_MAX {
-            return Err(AskError::TooMany);
+            return Err(SubmitError::TooMany);
         }
         let serves = |endpoint: &Endpoint| exchange::serves(&ask, endpoint);
         if !self.endpoints.values().any(serves) {
-            return Err(AskError::NoServer);
+            return Err(SubmitError::NoServer);
         }
         // Check the size with a dummy secret, because the size does not depend on the server.
         ask.content.encode(0, b"any", [0; 16])?;
@@ -283,7 +283,7 @@ impl Client {
 
     /// Cancels a request and frees its identifiers.
     pub fn forget(&mut self, token: u64) {
-        self.make_room(token);
+        self.release_window(token);
         let Some(exchange) = self.exchanges.remove(&token) else {
             return;
         };
@@ -291,7 +291,7 @@ impl Client {
         for attempt in exchange.attempts.into_iter().filter(|attempt| !attempt.is_lost) {
             if let Some(endpoint) = self.endpoints.get_mut(&attempt.endpoint) {
                 endpoint.release(attempt.slot);
-                self.plan_waiting(attempt.endpoint, Timer::Room);
+                self.schedule_dequeue(attempt.endpoint, Timer::Room);
             }
         }
     }
@@ -306,7 +306,7 @@ impl Client {
             Ok(None) => return,
             Err(why) => {
                 let server = endpoint.settings.address;
-                endpoint.discarded = Some(Discarded { server, why });
+                endpoint.discarded = Some(DiscardedReply { server, why });
                 let exchange = endpoint.token_of(socket, octets);
                 if let Some(exchange) = exchange.and_then(|token| self.exchanges.get_mut(&token)) {
                     exchange.discarded = endpoint.discarded;
@@ -320,17 +320,17 @@ impl Client {
             endpoint.settings.address.to_string(),
         );
         match open.by {
-            Use::StatusCheck | Use::LoginCheck => {
+            IdentifierUse::StatusCheck | IdentifierUse::LoginCheck => {
                 endpoint.release(slot);
                 endpoint.checks.retain(|check| *check != slot);
                 return self.on_check_reply(now, id, open.by);
             }
-            Use::Probe => {
+            IdentifierUse::Probe => {
                 endpoint.release(slot);
                 endpoint.probe.take_if(|probe| *probe == slot);
                 endpoint.ping.take_if(|ping| *ping == slot);
             }
-            Use::Exchange(token) => {
+            IdentifierUse::Exchange(token) => {
                 let secret = endpoint.settings.secret.expose();
                 let reply = authenticator::reveal_salted(&packet, secret, &open.authenticator);
                 self.forget(token);
@@ -345,7 +345,7 @@ impl Client {
                 });
             }
         }
-        self.note(now, id, Event::Answered);
+        self.update_health(now, id, Event::Answered);
     }
 
     /// Handles a TLS connection that broke or could not be established. Its pending requests fail over.
@@ -357,18 +357,18 @@ impl Client {
             .open
             .iter()
             .filter_map(|(slot, open)| match open.by {
-                Use::Exchange(token) if slot.socket == socket => Some(token),
+                IdentifierUse::Exchange(token) if slot.socket == socket => Some(token),
                 _ => None,
             })
             .collect();
-        self.unwatch(id);
+        self.stop_watchdog(id);
         for token in lost {
-            self.lose(now, token, id, socket);
+            self.mark_attempts_lost(now, token, id, socket);
         }
     }
 
     /// Marks a request's attempts on this connection as lost, and frees their identifiers.
-    fn lose(&mut self, now: Duration, token: u64, id: EndpointId, socket: u16) {
+    fn mark_attempts_lost(&mut self, now: Duration, token: u64, id: EndpointId, socket: u16) {
         let (Some(exchange), Some(endpoint)) = (self.exchanges.get_mut(&token), self.endpoints.get_mut(&id))
         else {
             return;
@@ -394,11 +394,11 @@ impl Client {
         while let Some((at, timer)) = self.timers.first().copied().filter(|(at, _)| *at <= now) {
             self.timers.remove(&(at, timer));
             match timer {
-                Timer::Room(endpoint) => self.on_room(now, random, endpoint, false),
-                Timer::Health(endpoint) => self.on_room(now, random, endpoint, true),
+                Timer::Room(endpoint) => self.dequeue_requests(now, random, endpoint, false),
+                Timer::Health(endpoint) => self.dequeue_requests(now, random, endpoint, true),
                 Timer::Exchange(token) => self.on_exchange_timer(now, random, token),
                 Timer::Probe(endpoint) => self.on_probe_timer(now, random, endpoint),
-                Timer::Watch(endpoint) => self.on_watch_timer(now, random, endpoint),
+                Timer::Watch(endpoint) => self.on_watchdog_timer(now, random, endpoint),
             }
         }
     }
@@ -414,7 +414,7 @@ impl Client {
     }
 
     /// Returns why the last reply to a pending request failed verification.
-    pub fn discarded(&self, token: u64) -> Option<Discarded> {
+    pub fn discarded(&self, token: u64) -> Option<DiscardedReply> {
         self.exchanges.get(&token)?.discarded
     }
 
@@ -441,11 +441,11 @@ impl Client {
         self.endpoints.values().map(state).collect()
     }
 
-    fn note(&mut self, now: Duration, id: EndpointId, event: Event) {
+    fn update_health(&mut self, now: Duration, id: EndpointId, event: Event) {
         let Some(endpoint) = self.endpoints.get_mut(&id) else {
             return;
         };
-        let Some(from) = endpoint.note(event, now) else {
+        let Some(from) = endpoint.update_health(event, now) else {
             return;
         };
         self.outputs.push_back(Output::Changed {
@@ -456,8 +456,8 @@ impl Client {
             to: endpoint.health,
             discarded: endpoint.discarded,
         });
-        self.plan_probe(now, id);
-        self.plan_waiting(id, Timer::Health);
+        self.schedule_probe(now, id);
+        self.schedule_dequeue(id, Timer::Health);
     }
 }
 

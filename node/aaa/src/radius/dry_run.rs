@@ -5,21 +5,22 @@ use holdfast_config::Config;
 use holdfast_config::radius_attributes::dictionary::vendor::{ERX, MICROSOFT, microsoft};
 use holdfast_config::radius_attributes::dictionary::{Code, attribute};
 use holdfast_config::radius_attributes::{Action, Network, Service};
-use holdfast_config::values::networks::{self, Own};
+use holdfast_config::values::networks::{self, InfrastructureAddresses};
 use holdfast_lns::rows::mppe;
 use holdfast_lns::subscriber_profile::{Assignment, PrefixAssignment, Profile};
 use holdfast_ppp::mppe::Mode;
 use holdfast_telemetry::names;
 use serde::Serialize;
 
-use super::attribute_results::{Finding, Outcome};
+use super::attribute_results::{AttributeResult, Outcome};
 use super::items::{Item, items};
 use super::packet::Packet;
-use super::reply::{self, Asked, Decision};
+use super::reply::{self, AccessRequestInfo, Decision};
 use crate::login_defaults;
 
-/// Attributes whose values are passwords or keys: MS-CHAP-MPPE-Keys, MS-MPPE-Send-Key, MS-MPPE-Recv-Key, ERX-Tunnel-Password and so on.
-const SECRET: [(Option<u32>, u8); 7] = [
+/// Attributes whose values are passwords or keys: MS-CHAP-MPPE-Keys, MS-MPPE-Send-Key, MS-MPPE-Recv-Key,
+/// ERX-Tunnel-Password and so on.
+const SECRET_ATTRIBUTES: [(Option<u32>, u8); 7] = [
     (None, attribute::USER_PASSWORD),
     (None, attribute::TUNNEL_PASSWORD),
     (Some(MICROSOFT), 12),
@@ -87,7 +88,7 @@ pub struct Granted {
 }
 
 /// Reads a verified reply as a login would.
-pub fn report(packet: &Packet<'_>, asked: &Asked<'_>, config: &Config, lac: &str) -> Report {
+pub fn report(packet: &Packet<'_>, asked: &AccessRequestInfo<'_>, config: &Config, lac: &str) -> Report {
     let reading = reply::read(packet, asked);
     let fallback = config.aaa.unknown_policy.as_deref();
     let (reply, attributes) = match packet.code() {
@@ -99,8 +100,8 @@ pub fn report(packet: &Packet<'_>, asked: &Asked<'_>, config: &Config, lac: &str
                 .map(|finding| attribute_report(finding, fallback))
                 .collect(),
         ),
-        Code::ACCESS_CHALLENGE => ("Access-Challenge", of_refusal(packet)),
-        _ => ("Access-Reject", of_refusal(packet)),
+        Code::ACCESS_CHALLENGE => ("Access-Challenge", reject_attribute_reports(packet)),
+        _ => ("Access-Reject", reject_attribute_reports(packet)),
     };
     let granted = match reading.decision {
         Decision::Accept(profile) => granted(*profile, asked, config, lac),
@@ -123,7 +124,7 @@ pub fn report(packet: &Packet<'_>, asked: &Asked<'_>, config: &Config, lac: &str
     }
 }
 
-fn attribute_report(finding: &Finding<'_>, fallback: Option<&str>) -> AttributeReport {
+fn attribute_report(finding: &AttributeResult<'_>, fallback: Option<&str>) -> AttributeReport {
     let (action, detail) = match (&finding.outcome, fallback) {
         (Outcome::UnknownName(_), Some(policy)) => (
             "applied",
@@ -137,31 +138,38 @@ fn attribute_report(finding: &Finding<'_>, fallback: Option<&str>) -> AttributeR
     };
     AttributeReport {
         attribute: finding.item.name.to_string(),
-        value: value(&finding.item),
+        value: format_value(&finding.item),
         action,
         detail,
     }
 }
 
 /// Reports the attributes of an Access-Reject or Access-Challenge. Only their messages reach the subscriber.
-fn of_refusal(packet: &Packet<'_>) -> Vec<AttributeReport> {
+fn reject_attribute_reports(packet: &Packet<'_>) -> Vec<AttributeReport> {
     let finding = |item: Item<'_>| {
         let outcome = match (item.whole.vendor, item.whole.kind) {
             (None, attribute::REPLY_MESSAGE | attribute::MESSAGE_AUTHENTICATOR) => Outcome::Applied,
             (Some(MICROSOFT), microsoft::MS_CHAP_ERROR) => Outcome::Applied,
             _ => Outcome::Ignored("has no effect in a reply that rejects the login"),
         };
-        attribute_report(&Finding { item, outcome }, None)
+        attribute_report(&AttributeResult { item, outcome }, None)
     };
     items(packet).into_iter().map(finding).collect()
 }
 
-fn granted(mut profile: Profile, asked: &Asked<'_>, config: &Config, lac: &str) -> Result<Granted, String> {
+fn granted(
+    mut profile: Profile,
+    asked: &AccessRequestInfo<'_>,
+    config: &Config,
+    lac: &str,
+) -> Result<Granted, String> {
     let is_local = profile.next.is_empty();
     let of_lac = config.lac_named(lac).map(|lac| lac.mppe.mode());
     match of_lac.max(profile.mppe) {
-        Some(Mode::Required) if !is_local => return Err(mppe::SWITCHED.to_owned()),
-        Some(Mode::Required) if mppe::lacks_keys(&profile) => return Err(mppe::WITHOUT_KEYS.to_owned()),
+        Some(Mode::Required) if !is_local => return Err(mppe::REJECT_SWITCHED.to_owned()),
+        Some(Mode::Required) if mppe::lacks_keys(&profile) => {
+            return Err(mppe::REJECT_WITHOUT_KEYS.to_owned());
+        }
         _ => {}
     }
     if is_local {
@@ -170,8 +178,9 @@ fn granted(mut profile: Profile, asked: &Asked<'_>, config: &Config, lac: &str) 
             .policies
             .complete_login(&mut profile)
             .map_err(|unknown| unknown.to_string())?;
-        login_defaults::complete(config, lac, &mut profile).map_err(|error| error.to_string())?;
-        networks::check(&profile, &Own::of(config)).map_err(|misfit| misfit.to_string())?;
+        login_defaults::apply_defaults(config, lac, &mut profile).map_err(|error| error.to_string())?;
+        networks::check(&profile, &InfrastructureAddresses::of(config))
+            .map_err(|misfit| misfit.to_string())?;
     }
     let pool = |name: &Option<String>| {
         name.as_ref()
@@ -217,12 +226,14 @@ fn granted(mut profile: Profile, asked: &Asked<'_>, config: &Config, lac: &str) 
 
 /// Formats a value according to the type that its action expects. The type of any other attribute is guessed,
 /// because there is no dictionary of types.
-fn value(item: &Item<'_>) -> String {
+fn format_value(item: &Item<'_>) -> String {
     let a = &item.value;
     let is_pair = !item.name.key().is_empty();
     let lower = item.whole.value.to_ascii_lowercase();
     let mentions = |word: &[u8]| lower.windows(word.len()).any(|part| part == word);
-    if SECRET.contains(&(a.vendor, a.kind)) || (is_pair && (mentions(b"password") || mentions(b"secret"))) {
+    if SECRET_ATTRIBUTES.contains(&(a.vendor, a.kind))
+        || (is_pair && (mentions(b"password") || mentions(b"secret")))
+    {
         return "(hidden)".to_owned();
     }
     let typed = match item.action {
@@ -237,7 +248,7 @@ fn value(item: &Item<'_>) -> String {
             Service::Rate(..) | Service::PeakRate(_) | Service::ZteRate(_) | Service::AscendDataRate,
         ) => a.u32().map(|it| it.to_string()).ok(),
         Action::Service(Service::FilterRules) => Some(names::text(a.value).replace("\\x{00}", "; ")),
-        Action::Tunnel { .. } if !is_pair => Some(tagged(item)),
+        Action::Tunnel { .. } if !is_pair => Some(format_tagged(item)),
         _ => None,
     };
     typed
@@ -246,7 +257,7 @@ fn value(item: &Item<'_>) -> String {
         .unwrap_or_else(|| hexadecimal(a.value))
 }
 
-fn tagged(item: &Item<'_>) -> String {
+fn format_tagged(item: &Item<'_>) -> String {
     let a = &item.value;
     let is_number = [
         attribute::TUNNEL_TYPE,

@@ -33,7 +33,7 @@ pub enum Malformed {
 
 /// Why a packet failed verification. It must be dropped without a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Unverified {
+pub enum VerifyError {
     /// The packet cannot be parsed.
     #[error(transparent)]
     Malformed(#[from] Malformed),

@@ -16,7 +16,7 @@ const UNKNOWN_RESTRICTION: &str =
     "this looks like an access list, VRF, redirect or limit, in a form that Holdfast does not know";
 /// An unknown Cisco pair whose name contains one of these strings is treated as a restriction. The table
 /// cannot list every form, because Cisco's platforms use many spellings and accept abbreviated commands.
-const RESTRICTING_PARTS: [&str; 12] = [
+const RESTRICTION_KEYWORDS: [&str; 12] = [
     "acl",
     "access-g",
     "traffic-f",
@@ -31,7 +31,7 @@ const RESTRICTING_PARTS: [&str; 12] = [
     "session-timeout",
 ];
 /// An unknown Cisco pair whose name contains one of these strings is treated as a tunnel attribute.
-const TUNNEL_PARTS: [&str; 4] = ["tunnel-", "l2tp-", "ip-addresses", "vpdn"];
+const TUNNEL_KEYWORDS: [&str; 4] = ["tunnel-", "l2tp-", "ip-addresses", "vpdn"];
 const MALFORMED: &str = "the content of this Vendor-Specific attribute is malformed";
 
 /// One attribute, Cisco pair or interface command.
@@ -70,10 +70,10 @@ impl<'a> Item<'a> {
         let has = |parts: &[&str]| parts.iter().any(|part| name.key().contains(part));
         let (action, effect) = match name.row() {
             Some(row) => (row.action, row.effect),
-            None if has(&RESTRICTING_PARTS) => {
+            None if has(&RESTRICTION_KEYWORDS) => {
                 (Action::Unsupported(Unsupported::Filter), UNKNOWN_RESTRICTION)
             }
-            None if has(&TUNNEL_PARTS) => (Action::Tunnel { is_read: false }, UNKNOWN),
+            None if has(&TUNNEL_KEYWORDS) => (Action::Tunnel { is_read: false }, UNKNOWN),
             None => (Action::Ignore, UNKNOWN),
         };
         // An empty attribute sets nothing, but an empty tunnel attribute still shows that the user is meant
@@ -138,7 +138,7 @@ fn cisco_pair<'a>(whole: Attribute<'a>, items: &mut Vec<Item<'a>>) {
             ..Item::new(name, whole, value)
         });
     }
-    for command in lines(value) {
+    for command in split_commands(value) {
         let (name, words) = AttributeName::of_command(&String::from_utf8_lossy(command));
         let arguments = (0..words).fold(command, |rest, _| {
             let end = rest.iter().position(u8::is_ascii_whitespace);
@@ -156,7 +156,7 @@ pub(super) fn split_pair(pair: &[u8]) -> (&[u8], &[u8]) {
 
 /// Splits interface commands at line breaks and semicolons, and at a literal backslash and `n` that the
 /// server did not unescape.
-fn lines(mut rest: &[u8]) -> Vec<&[u8]> {
+fn split_commands(mut rest: &[u8]) -> Vec<&[u8]> {
     let mut lines = Vec::new();
     while let Some(at) = rest.windows(2).position(|two| two == b"\\n") {
         lines.push(&rest[..at]);
@@ -177,7 +177,7 @@ mod tests {
     use super::super::{Builder, Code};
     use super::*;
 
-    fn taken_apart(write: impl FnOnce(&mut Builder)) -> Vec<String> {
+    fn formatted_items(write: impl FnOnce(&mut Builder)) -> Vec<String> {
         let mut builder = Builder::new(Code::ACCESS_ACCEPT, 1);
         write(&mut builder);
         let octets = builder.finish_reply(b"s", &[0; 16]).expect("it fits");
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn cisco_pairs_in_every_spelling() {
+    fn cisco_pairs_are_parsed_in_every_spelling() {
         for (pair, expected) in [
             (&b"ip:inacl#5= deny any "[..], "ip:inacl <deny any>"),
             (b"IP:InACL*Garden", "ip:inacl <Garden>"),
@@ -199,7 +199,7 @@ mod tests {
             (b":1:vpdn:tunnel-id=a", "vpdn:tunnel-id <a>"),
             (b"no value", "no value <>"),
         ] {
-            assert_eq!(taken_apart(|b| _ = b.vendor(9, 1, pair)), [expected]);
+            assert_eq!(formatted_items(|b| _ = b.vendor(9, 1, pair)), [expected]);
         }
     }
 
@@ -213,14 +213,14 @@ mod tests {
             "shutdown <>",
         ];
         let expected = expected.map(|command| format!("lcp:interface-config={command}"));
-        assert_eq!(taken_apart(|b| _ = b.vendor(9, 1, pair)), expected);
+        assert_eq!(formatted_items(|b| _ = b.vendor(9, 1, pair)), expected);
     }
 
     #[test]
     fn no_byte_of_a_vendor_specific_attribute_is_lost() {
         let content = b"\0\0\x3a\x8c\x13\x03a\x63\x02\x08\x09b";
         assert_eq!(
-            taken_apart(|b| _ = b.octets(26, content).octets(26, b"\0")),
+            formatted_items(|b| _ = b.octets(26, content).octets(26, b"\0")),
             [
                 "Mikrotik-Address-List <a>",
                 "Attr-26.14988.99 <>",

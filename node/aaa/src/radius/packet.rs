@@ -15,7 +15,7 @@ use super::error::Malformed;
 /// Header length in octets, which is also the minimum packet length.
 pub const HEADER: usize = 20;
 /// Maximum packet length in octets.
-pub const LONGEST: usize = 4096;
+pub const MAX_PACKET_LEN: usize = 4096;
 /// Size of an attribute's Type and Length fields.
 pub const ATTRIBUTE_HEADER: usize = 2;
 
@@ -37,7 +37,7 @@ impl<'a> Packet<'a> {
             received: received.len(),
         };
         let octets = match usize::from(length) {
-            length @ HEADER..=LONGEST => received.get(..length).ok_or(wrong)?,
+            length @ HEADER..=MAX_PACKET_LEN => received.get(..length).ok_or(wrong)?,
             _ => return Err(wrong),
         };
         let mut rest = &octets[HEADER..];
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn header_and_attributes() {
+    fn header_and_attributes_are_parsed() {
         let mut octets = packet(&[1, 5, b'b', b'o', b'b', 6, 2, 1, 3, b'x']);
         octets.extend([1, 2, 3]);
         let packet = Packet::parse(&octets).expect("padding is ignored");
@@ -154,7 +154,7 @@ mod tests {
 
     /// A packet is dropped if an attribute has length 0 or 1, or extends beyond the packet.
     #[test]
-    fn s_155_lengths_that_cannot_be() {
+    fn s_155_invalid_lengths_are_rejected() {
         for (attributes, at, length) in [
             (&[6, 0][..], 20, 0),
             (&[6, 1, 1, 3, b'x'], 20, 1),
@@ -180,7 +180,7 @@ mod tests {
             );
         }
         let mut longest = vec![1; 0];
-        for _ in 0..(LONGEST - HEADER) / 4 {
+        for _ in 0..(MAX_PACKET_LEN - HEADER) / 4 {
             longest.extend([1, 4, 0, 0]);
         }
         assert!(Packet::parse(&packet(&longest)).is_ok());

@@ -6,9 +6,9 @@
 use holdfast_config::radius_attributes::Direction;
 
 /// The lowest rate limit, bit/s.
-const SLOWEST: u64 = 1_000;
+const MIN_RATE: u64 = 1_000;
 /// The highest rate limit, bit/s.
-const FASTEST: u64 = 400_000_000_000;
+const MAX_RATE: u64 = 400_000_000_000;
 
 /// The highest value of a ZTE attribute that is read as kbit/s. A higher one is more likely in bit/s.
 const ZTE_KILOBITS_MAX: u64 = 1_000_000;
@@ -16,7 +16,7 @@ const ZTE_KILOBITS_MAX: u64 = 1_000_000;
 /// One kbit/s in bit/s.
 pub const KILO: u64 = 1_000;
 const SEPARATORS: [char; 3] = ['/', '\\', ':'];
-const NO_RATE: &str = "must be a rate between 1 kbit/s and 400 Gbit/s, or 0 for no limit";
+const INVALID_RATE: &str = "must be a rate between 1 kbit/s and 400 Gbit/s, or 0 for no limit";
 
 type Parsed<T> = Result<T, &'static str>;
 
@@ -56,8 +56,8 @@ impl Limit {
     /// Creates a limit of `count` times `unit` bit/s, and checks its range.
     pub fn new(count: u64, unit: u64) -> Parsed<Self> {
         match count.checked_mul(unit) {
-            Some(rate @ (0 | SLOWEST..=FASTEST)) => Ok(Self { rate, burst: 0 }),
-            _ => Err(NO_RATE),
+            Some(rate @ (0 | MIN_RATE..=MAX_RATE)) => Ok(Self { rate, burst: 0 }),
+            _ => Err(INVALID_RATE),
         }
     }
 
@@ -70,10 +70,13 @@ impl Limit {
             "k" => KILO,
             "m" => KILO * KILO,
             "g" => KILO * KILO * KILO,
-            _ => return Err(NO_RATE),
+            _ => return Err(INVALID_RATE),
         };
         let count = Some(digits).filter(|digits| digits.bytes().all(|byte| byte.is_ascii_digit()));
-        Self::new(count.and_then(|digits| digits.parse().ok()).ok_or(NO_RATE)?, unit)
+        Self::new(
+            count.and_then(|digits| digits.parse().ok()).ok_or(INVALID_RATE)?,
+            unit,
+        )
     }
 }
 
@@ -85,7 +88,7 @@ pub fn is_rate_like(text: &str) -> bool {
 
 /// Parses two rates, or one rate for both directions. Text after a space (MikroTik's bursts and priorities)
 /// is ignored.
-pub fn pair(text: &str, unit: u64) -> Parsed<[Limit; 2]> {
+pub fn parse_pair(text: &str, unit: u64) -> Parsed<[Limit; 2]> {
     let text = text.split_ascii_whitespace().next().unwrap_or_default();
     let (first, second) = text.split_once(SEPARATORS).unwrap_or((text, text));
     Ok([Limit::parse(first, unit)?, Limit::parse(second, unit)?])
@@ -163,7 +166,7 @@ pub fn qos_class(text: &str, direction: Direction, unit: u64) -> Parsed<Option<C
         }
     }
     let is_default = classes.split(',').all(|class| class == "class-default");
-    Ok(limits.into_iter().reduce(lower).map(|limit| CiscoLimit {
+    Ok(limits.into_iter().reduce(stricter).map(|limit| CiscoLimit {
         direction,
         limit,
         traffic: if is_default { Traffic::All } else { Traffic::Class },
@@ -226,7 +229,7 @@ pub fn zte(value: u64) -> Parsed<Limit> {
 }
 
 /// The stricter of two limits.
-pub fn lower(one: Limit, other: Limit) -> Limit {
+pub fn stricter(one: Limit, other: Limit) -> Limit {
     match one.rate == 0 || (other.rate != 0 && other.rate < one.rate) {
         true => other,
         false => one,
@@ -240,8 +243,8 @@ mod tests {
     const MEGA: u64 = 1_000_000;
 
     #[test]
-    fn pairs() {
-        let rates = |text| pair(text, KILO).map(|pair| pair.map(|limit| limit.rate));
+    fn rate_pairs_are_parsed_with_all_separators_and_units() {
+        let rates = |text| parse_pair(text, KILO).map(|pair| pair.map(|limit| limit.rate));
         assert_eq!(rates("50000/10000"), Ok([50 * MEGA, 10 * MEGA]));
         assert_eq!(rates("50M\\10m"), Ok([50 * MEGA, 10 * MEGA]));
         assert_eq!(rates("1G:512K"), Ok([1_000 * MEGA, 512_000]));
@@ -273,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn cisco_output_is_down() {
+    fn cisco_rate_limit_output_is_downstream() {
         let read =
             |text| rate_limit(text).map(|it| (it.direction, it.limit.rate, it.limit.burst, it.traffic));
         assert_eq!(
@@ -290,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn qos_classes() {
+    fn qos_class_shape_and_police_actions_are_parsed() {
         let read =
             |text| qos_class(text, Direction::Up, 1).map(|it| it.map(|it| (it.limit.rate, it.traffic)));
         for (text, expected) in [

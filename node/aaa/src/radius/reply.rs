@@ -1,8 +1,9 @@
 //! Converts an Access-Accept or Access-Reject into a [`Profile`] or a rejection, and records the outcome of
 //! each attribute.
 //!
-//! [`holdfast_config::radius_attributes::table`] decides what each attribute does. An attribute that restricts the subscriber
-//! and cannot be applied rejects the login. Any other attribute that has no effect is reported.
+//! [`holdfast_config::radius_attributes::table`] decides what each attribute does. An attribute that
+//! restricts the subscriber and cannot be applied rejects the login. Any other attribute that has no effect
+//! is reported.
 
 pub(crate) mod addresses;
 pub(crate) mod mppe;
@@ -15,8 +16,8 @@ use holdfast_config::radius_attributes::{Action, Session};
 use holdfast_lns::subscriber_profile::Profile;
 use holdfast_telemetry::dates::{self, Zone};
 
-use self::addresses::Network;
-use super::attribute_results::{Finding, Outcome};
+use self::addresses::AddressCollector;
+use super::attribute_results::{AttributeResult, Outcome};
 use super::attributes::Attribute;
 use super::error::WrongValue;
 use super::items::{Item, items};
@@ -38,7 +39,7 @@ const OTHER_PROTOCOL: &str = "accepted for a Framed-Protocol other than PPP";
 
 /// Details of the Access-Request that are needed to interpret its reply.
 #[derive(Clone, Copy, Debug)]
-pub struct Asked<'a> {
+pub struct AccessRequestInfo<'a> {
     /// The user name as the subscriber sent it.
     pub name: &'a [u8],
     /// The user name as text, under which the user's sessions are counted.
@@ -56,11 +57,11 @@ pub struct Asked<'a> {
 
 /// The interpreted reply to an Access-Request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Reading<'a> {
+pub struct ParsedReply<'a> {
     /// What happens to the login.
     pub decision: Decision,
     /// The outcome of each attribute of an Access-Accept.
-    pub findings: Vec<Finding<'a>>,
+    pub findings: Vec<AttributeResult<'a>>,
 }
 
 /// What happens to a login.
@@ -88,15 +89,15 @@ pub struct Refusal {
 }
 
 /// Interprets a verified reply.
-pub fn read<'a>(packet: &Packet<'a>, asked: &Asked<'_>) -> Reading<'a> {
+pub fn read<'a>(packet: &Packet<'a>, asked: &AccessRequestInfo<'_>) -> ParsedReply<'a> {
     let why = match packet.code() {
-        Code::ACCESS_ACCEPT => return accept(packet, asked),
+        Code::ACCESS_ACCEPT => return read_accept(packet, asked),
         Code::ACCESS_CHALLENGE => {
             Some("the server sent an Access-Challenge, which PAP and CHAP cannot answer")
         }
         _ => None,
     };
-    Reading {
+    ParsedReply {
         decision: Decision::Refuse(refusal(packet, why)),
         findings: Vec::new(),
     }
@@ -113,15 +114,15 @@ pub fn interim_interval(a: &Attribute<'_>) -> Result<u32, WrongValue> {
     })
 }
 
-fn accept<'a>(packet: &Packet<'a>, asked: &Asked<'_>) -> Reading<'a> {
-    let finding = |item: Item<'a>| Finding {
+fn read_accept<'a>(packet: &Packet<'a>, asked: &AccessRequestInfo<'_>) -> ParsedReply<'a> {
+    let finding = |item: Item<'a>| AttributeResult {
         outcome: match asked.context.settings.ignores(&item.name) {
             true => Outcome::IgnoredOnPurpose,
             false => Outcome::Applied,
         },
         item,
     };
-    let mut findings: Vec<Finding<'a>> = items(packet).into_iter().map(finding).collect();
+    let mut findings: Vec<AttributeResult<'a>> = items(packet).into_iter().map(finding).collect();
     let mut profile = Profile {
         user: asked.user.to_owned(),
         next: switching::read(&mut findings, asked.passes_on),
@@ -129,9 +130,12 @@ fn accept<'a>(packet: &Packet<'a>, asked: &Asked<'_>) -> Reading<'a> {
     };
     profile.identity.server_group = asked.group.to_owned();
     let is_switched = !profile.next.is_empty();
-    let (mut service, mut network) = (service::Draft::new(asked.context), Network::default());
-    let mut mppe = mppe::Draft::default();
-    for (place, Finding { item, outcome }) in findings.iter_mut().enumerate() {
+    let (mut service, mut network) = (
+        service::ServiceCollector::new(asked.context),
+        AddressCollector::default(),
+    );
+    let mut mppe = mppe::MppeCollector::default();
+    for (place, AttributeResult { item, outcome }) in findings.iter_mut().enumerate() {
         if *outcome != Outcome::Applied {
             continue;
         }
@@ -142,7 +146,7 @@ fn accept<'a>(packet: &Packet<'a>, asked: &Asked<'_>) -> Reading<'a> {
         };
         *outcome = match (item.action, as_service) {
             (_, Some(rejected @ Outcome::Rejected(_))) => rejected,
-            (Action::Session(kind), _) => take(&mut profile, &item.value, kind, asked),
+            (Action::Session(kind), _) => apply_session_attribute(&mut profile, &item.value, kind, asked),
             (Action::Tunnel { .. }, _) => Outcome::Applied,
             (Action::Network(_) | Action::Service(_) | Action::Mppe(_) | Action::Unsupported(_), _)
                 if is_switched =>
@@ -150,7 +154,7 @@ fn accept<'a>(packet: &Packet<'a>, asked: &Asked<'_>) -> Reading<'a> {
                 Outcome::Ignored(SWITCHED)
             }
             (Action::Network(kind), _) => network.take(place, &item.value, kind, &mut profile),
-            (Action::Mppe(kind), _) => mppe.take(place, &item.value, kind),
+            (Action::Mppe(kind), _) => mppe.add_attribute(place, &item.value, kind),
             (_, Some(outcome)) => outcome,
             (Action::Unsupported(kind), None) => unsupported::outcome(item, kind),
             (Action::Ignore | Action::Harmless | Action::Service(_), None) => Outcome::Ignored(item.effect),
@@ -162,10 +166,15 @@ fn accept<'a>(packet: &Packet<'a>, asked: &Asked<'_>) -> Reading<'a> {
     unsupported::join_volumes(&mut findings);
     profile.message.truncate(LONGEST_MESSAGE);
     let decision = decide(packet, asked, profile, &findings);
-    Reading { decision, findings }
+    ParsedReply { decision, findings }
 }
 
-fn decide(packet: &Packet<'_>, asked: &Asked<'_>, profile: Profile, findings: &[Finding<'_>]) -> Decision {
+fn decide(
+    packet: &Packet<'_>,
+    asked: &AccessRequestInfo<'_>,
+    profile: Profile,
+    findings: &[AttributeResult<'_>],
+) -> Decision {
     let has_fallback = asked.context.policies.has_fallback();
     let refused = findings.iter().find_map(|finding| match &finding.outcome {
         // An Accept for a service that Holdfast does not offer is treated as a Reject (RFC 2865 §5.6, §5.7).
@@ -196,7 +205,12 @@ fn decide(packet: &Packet<'_>, asked: &Asked<'_>, profile: Profile, findings: &[
 }
 
 /// Applies an attribute about the session as a whole.
-fn take(profile: &mut Profile, a: &Attribute<'_>, kind: Session, asked: &Asked<'_>) -> Outcome {
+fn apply_session_attribute(
+    profile: &mut Profile,
+    a: &Attribute<'_>,
+    kind: Session,
+    asked: &AccessRequestInfo<'_>,
+) -> Outcome {
     let is_switched = !profile.next.is_empty();
     let identity = &mut profile.identity;
     let mut take = || {
@@ -234,17 +248,19 @@ fn take(profile: &mut Profile, a: &Attribute<'_>, kind: Session, asked: &Asked<'
                 profile.ms_chap_success = Some(ms_chap::success(a).map_err(Outcome::rejected)?)
             }
             Session::SessionTimeout => {
-                shorten(&mut profile.session_timeout_s, a).map_err(Outcome::rejected)?
+                merge_timeout(&mut profile.session_timeout_s, a).map_err(Outcome::rejected)?
             }
             Session::Expiry => {
                 let time = asked.context.time;
-                if take_expiry(&mut profile.expires_unix_s, a, time.zone).map_err(Outcome::rejected)?
+                if merge_expiry(&mut profile.expires_unix_s, a, time.zone).map_err(Outcome::rejected)?
                     <= time.unix_s
                 {
                     return Err(Outcome::Rejected(EXPIRED));
                 }
             }
-            Session::IdleTimeout => shorten(&mut profile.idle_timeout_s, a).map_err(Outcome::rejected)?,
+            Session::IdleTimeout => {
+                merge_timeout(&mut profile.idle_timeout_s, a).map_err(Outcome::rejected)?
+            }
             Session::InterimInterval => {
                 profile.interim_interval_s = interim_interval(a).map_err(Outcome::invalid)?
             }
@@ -255,7 +271,7 @@ fn take(profile: &mut Profile, a: &Attribute<'_>, kind: Session, asked: &Asked<'
 }
 
 /// Merges a timeout attribute into `seconds`. The shortest timeout applies, and 0 means no limit (S-156).
-pub fn shorten(seconds: &mut u32, a: &Attribute<'_>) -> Result<(), WrongValue> {
+pub fn merge_timeout(seconds: &mut u32, a: &Attribute<'_>) -> Result<(), WrongValue> {
     let both = [*seconds, a.u32()?].into_iter();
     *seconds = both.filter(|seconds| *seconds != 0).min().unwrap_or(0);
     Ok(())
@@ -263,7 +279,7 @@ pub fn shorten(seconds: &mut u32, a: &Attribute<'_>) -> Result<(), WrongValue> {
 
 /// Parses an expiry date and returns it, in seconds since 1970. Updates `earliest`, because the earliest date
 /// applies.
-pub fn take_expiry(earliest: &mut Option<u64>, a: &Attribute<'_>, zone: Zone) -> Result<u64, WrongValue> {
+pub fn merge_expiry(earliest: &mut Option<u64>, a: &Attribute<'_>, zone: Zone) -> Result<u64, WrongValue> {
     let date = dates::parse_unix_s(a.text()?, zone)
         .ok_or(a.wrong("must be a date such as 2030-01-31T23:59:59+01:00"))?;
     let date = u64::try_from(date).unwrap_or(0);

@@ -20,7 +20,7 @@ use super::{access_line, authenticator};
 /// The attributes of a session's inbound tunnel are untagged (RFC 2868 §3).
 const NO_TAG: u8 = 0;
 
-/// The User-Name in [`Content::login_check`].
+/// The User-Name in [`RequestContent::login_check`].
 pub const CHECK_USER: &str = "holdfast-reachability-check";
 
 /// The attributes that identify this NAS to a server. They are identical on all nodes of a cluster.
@@ -102,7 +102,7 @@ pub fn session_attributes(packet: &mut Builder, nas: &NasIdentity, facts: &Sessi
             &format!("{}/{}", row.tx_speed, row.rx_speed),
         );
     }
-    access_line::attributes(packet, row.line_attributes());
+    access_line::append_attributes(packet, row.line_attributes());
     tunnel_attributes(packet, facts);
 }
 
@@ -149,13 +149,13 @@ fn tunnel_attributes(packet: &mut Builder, facts: &SessionFacts<'_>) {
 
 /// Truncates a value to the maximum attribute length, minus one octet for a tag.
 fn clipped_tagged(octets: &[u8]) -> &[u8] {
-    &octets[..octets.len().min(super::attributes::LONGEST_VALUE - 1)]
+    &octets[..octets.len().min(super::attributes::MAX_VALUE_LEN - 1)]
 }
 
 /// The server-independent part of a request, without identifier, authenticator and secret. It is encoded
 /// separately for each server.
 #[derive(Clone, Debug)]
-pub struct Content {
+pub struct RequestContent {
     packet: Builder,
     /// The PAP password, which is hidden with each server's secret during encoding.
     password: Option<Secret>,
@@ -163,26 +163,26 @@ pub struct Content {
 
 /// Why an Access-Request cannot be built.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Unaskable {
+pub enum AccessRequestError {
     /// The subscriber provided no credentials.
     #[error("no credentials")]
     NoCredentials,
     /// The password is too long for User-Password (RFC 2865 §5.2).
-    #[error("the password is longer than {} bytes", authenticator::LONGEST_PASSWORD)]
+    #[error("the password is longer than {} bytes", authenticator::MAX_PASSWORD_LEN)]
     Password,
     /// The user name or another attribute is too long.
     #[error(transparent)]
     TooLong(#[from] TooLong),
 }
 
-impl Content {
+impl RequestContent {
     /// Builds an Access-Request (RFC 2865 §4.1). Message-Authenticator comes first (CVE-2024-3596), followed
     /// by the user name, the credentials and the session attributes.
     pub fn access(
         request: &AuthRequest,
         nas: &NasIdentity,
         facts: &SessionFacts<'_>,
-    ) -> Result<Self, Unaskable> {
+    ) -> Result<Self, AccessRequestError> {
         let mut packet = Builder::new(Code::ACCESS_REQUEST, 0);
         packet
             .message_authenticator()
@@ -220,7 +220,7 @@ impl Content {
     }
 
     /// Decodes an Accounting-Request. Returns `None` for any other packet.
-    pub fn of_accounting_packet(octets: &[u8]) -> Option<Self> {
+    pub fn from_accounting_packet(octets: &[u8]) -> Option<Self> {
         let parsed = super::Packet::parse(octets)
             .ok()
             .filter(|it| it.code() == Code::ACCOUNTING_REQUEST)?;
@@ -273,13 +273,13 @@ impl Content {
     }
 }
 
-/// Appends the CHAP or MS-CHAPv2 attributes. A PAP password is returned instead, for [`Content::encode`] to
+/// Appends the CHAP or MS-CHAPv2 attributes. A PAP password is returned instead, for [`RequestContent::encode`] to
 /// hide.
-fn credentials(packet: &mut Builder, credential: &Credential) -> Result<Option<Secret>, Unaskable> {
+fn credentials(packet: &mut Builder, credential: &Credential) -> Result<Option<Secret>, AccessRequestError> {
     match credential {
-        Credential::None => Err(Unaskable::NoCredentials),
-        Credential::Pap { password } if password.expose().len() > authenticator::LONGEST_PASSWORD => {
-            Err(Unaskable::Password)
+        Credential::None => Err(AccessRequestError::NoCredentials),
+        Credential::Pap { password } if password.expose().len() > authenticator::MAX_PASSWORD_LEN => {
+            Err(AccessRequestError::Password)
         }
         Credential::Pap { password } => Ok(Some(password.clone())),
         Credential::ChapMd5 {
@@ -367,7 +367,7 @@ mod tests {
             name: b"bob".to_vec(),
             credential,
         };
-        let content = Content::access(&request, &nas(), &facts(&row())).expect("it fits");
+        let content = RequestContent::access(&request, &nas(), &facts(&row())).expect("it fits");
         let (octets, field) = content.encode(9, SECRET, RANDOM).expect("it fits");
         assert_eq!(field, RANDOM);
         octets
@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_of_the_request_table_with_80_first() {
+    fn access_request_has_all_attributes_with_message_authenticator_first() {
         let octets = access(pap());
         let packet = verify_request(&octets, SECRET).expect("signed");
         assert_eq!((packet.code(), packet.id()), (Code::ACCESS_REQUEST, 9));
@@ -421,7 +421,7 @@ mod tests {
     }
 
     #[test]
-    fn chap_and_ms_chap() {
+    fn chap_and_ms_chap_credentials_are_encoded() {
         let octets = access(Credential::ChapMd5 {
             id: 5,
             challenge: vec![1; 16],
@@ -447,21 +447,24 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_asked() {
+    fn missing_or_oversized_credentials_are_errors() {
         let ask = |name: Vec<u8>, credential| {
             let request = AuthRequest { name, credential };
-            Content::access(&request, &nas(), &facts(&row())).map(|_| ())
+            RequestContent::access(&request, &nas(), &facts(&row())).map(|_| ())
         };
-        assert_eq!(ask(Vec::new(), Credential::None), Err(Unaskable::NoCredentials));
+        assert_eq!(
+            ask(Vec::new(), Credential::None),
+            Err(AccessRequestError::NoCredentials)
+        );
         let long = Credential::Pap {
             password: Secret::new([b'x'; 129]),
         };
-        assert_eq!(ask(b"bob".to_vec(), long), Err(Unaskable::Password));
+        assert_eq!(ask(b"bob".to_vec(), long), Err(AccessRequestError::Password));
         assert_eq!(ask(vec![b'x'; 254], pap()), Err(TooLong(1).into()));
     }
 
     #[test]
-    fn long_numbers_of_a_lac_are_clipped() {
+    fn long_calling_number_and_lac_name_are_truncated() {
         let mut row = row();
         row.calling_number = vec![b'1'; 1000];
         let long_name = vec![b'l'; 1000];
@@ -473,7 +476,7 @@ mod tests {
             name: b"bob".to_vec(),
             credential: pap(),
         };
-        let content = Content::access(&request, &nas(), &facts).expect("it fits");
+        let content = RequestContent::access(&request, &nas(), &facts).expect("it fits");
         let (octets, _) = content.encode(1, SECRET, RANDOM).expect("it fits");
         let packet = Packet::parse(&octets).expect("well-formed");
         assert_eq!(packet.first(31).map(|a| a.value.len()), Some(253));
@@ -486,14 +489,14 @@ mod tests {
             name: b"bob".to_vec(),
             credential: pap(),
         };
-        let content = Content::access(&request, &nas(), &facts(&row())).expect("it fits");
+        let content = RequestContent::access(&request, &nas(), &facts(&row())).expect("it fits");
         assert!(!format!("{content:?}").contains("hello"));
         assert!(content.is_same(&content.clone()));
     }
 
     #[test]
-    fn status_server() {
-        let content = Content::status(&nas());
+    fn status_server_is_signed_and_identifies_the_nas() {
+        let content = RequestContent::status(&nas());
         let (octets, _) = content.encode(3, SECRET, RANDOM).expect("it fits");
         let packet = verify_request(&octets, SECRET).expect("signed");
         assert_eq!(packet.code(), Code::STATUS_SERVER);

@@ -10,9 +10,9 @@ use holdfast_config::radius_attributes::{Action, Direction, Service as Kind};
 use holdfast_lns::subscriber_profile::Service;
 use holdfast_telemetry::dates::WallTime;
 
-use self::acls::Access;
-use self::rates::{Rates, Source};
-use super::attribute_results::{Finding, Outcome};
+use self::acls::FilterCollector;
+use self::rates::{RateCollector, Source};
+use super::attribute_results::{AttributeResult, Outcome};
 use super::items::Item;
 use super::rate_formats::{self, KILO, Limit};
 use crate::Policies;
@@ -49,17 +49,17 @@ impl Default for Context<'_> {
 
 /// Collects the service attributes of one packet.
 #[derive(Debug)]
-pub struct Draft<'c> {
+pub struct ServiceCollector<'c> {
     context: Context<'c>,
-    rates: Rates,
-    access: Access,
+    rates: RateCollector,
+    access: FilterCollector,
     /// The policy names for the upload and the download.
     policies: [String; 2],
 }
 
 /// The rate limits, policies and filters that a packet sets.
 #[derive(Debug)]
-pub struct Wanted {
+pub struct RequestedService {
     /// The service settings. A rate that the packet does not set is 0.
     pub service: Service,
     /// The rate limit for the upload, if the packet sets one.
@@ -70,15 +70,15 @@ pub struct Wanted {
     pub lists: Vec<Scope>,
 }
 
-type Taken = Result<Outcome, &'static str>;
+type ApplyResult = Result<Outcome, &'static str>;
 
-impl<'c> Draft<'c> {
+impl<'c> ServiceCollector<'c> {
     /// Creates an empty collector.
     pub fn new(context: Context<'c>) -> Self {
         Self {
             context,
-            rates: Rates::default(),
-            access: Access::default(),
+            rates: RateCollector::default(),
+            access: FilterCollector::default(),
             policies: Default::default(),
         }
     }
@@ -90,16 +90,16 @@ impl<'c> Draft<'c> {
             place,
             is_configured: false,
         };
-        let taken = match (self.take_configured_rate(item), item.action) {
+        let taken = match (self.apply_configured_rate(item), item.action) {
             (Some(taken), _) => taken,
-            (None, Action::Service(kind)) => self.take_known(place, item, kind),
+            (None, Action::Service(kind)) => self.apply_known_format(place, item, kind),
             (None, _) => return None,
         };
         Some(taken.unwrap_or_else(Outcome::Rejected))
     }
 
     /// Resolves the settings that depend on several attributes, and updates those attributes' outcomes.
-    pub fn finish(self, findings: &mut [Finding<'_>]) -> Wanted {
+    pub fn finish(self, findings: &mut [AttributeResult<'_>]) -> RequestedService {
         let mut correct = |place: usize, outcome| {
             if !matches!(findings[place].outcome, Outcome::Rejected(_)) {
                 findings[place].outcome = outcome;
@@ -121,7 +121,7 @@ impl<'c> Draft<'c> {
             rules,
             ..Service::default()
         };
-        Wanted {
+        RequestedService {
             service,
             up,
             down,
@@ -131,7 +131,7 @@ impl<'c> Draft<'c> {
 
     /// Applies a matching `[[rate_attribute]]`, which overrides the attribute table. It does not apply to
     /// policy and filter names, or to the Cisco and mpd5 formats, which contain their own direction.
-    fn take_configured_rate(&mut self, item: &Item<'_>) -> Option<Taken> {
+    fn apply_configured_rate(&mut self, item: &Item<'_>) -> Option<ApplyResult> {
         let settings = self.context.settings.rates.iter();
         let mut configured = settings.filter(|rate| rate.name == item.name).peekable();
         configured.peek().filter(|_| !item.whole.value.is_empty())?;
@@ -162,9 +162,9 @@ impl<'c> Draft<'c> {
         let taken = configured.try_for_each(|rate| {
             let [down, up] = match text {
                 Some(text) if kind == Some(Kind::MikrotikRate) => {
-                    rate_formats::pair(text, rate.unit).map(|[up, down]| [down, up])?
+                    rate_formats::parse_pair(text, rate.unit).map(|[up, down]| [down, up])?
                 }
-                Some(text) => rate_formats::pair(text, rate.unit)?,
+                Some(text) => rate_formats::parse_pair(text, rate.unit)?,
                 None => [Limit::new(integer(item)?, rate.unit)?; 2],
             };
             let both = [(Direction::Down, down), (Direction::Up, up)].into_iter();
@@ -176,7 +176,7 @@ impl<'c> Draft<'c> {
     }
 
     // This function is long because it has one match arm per format.
-    fn take_known(&mut self, place: usize, item: &Item<'_>, kind: Kind) -> Taken {
+    fn apply_known_format(&mut self, place: usize, item: &Item<'_>, kind: Kind) -> ApplyResult {
         let policies = self.context.policies;
         match kind {
             Kind::Rate(direction, unit) => self.rates.set(direction, Limit::new(integer(item)?, unit)?),
@@ -189,7 +189,7 @@ impl<'c> Draft<'c> {
                     self.rates.set_all(
                         [Direction::Down, Direction::Up]
                             .into_iter()
-                            .zip(rate_formats::pair(rate, KILO)?),
+                            .zip(rate_formats::parse_pair(rate, KILO)?),
                     );
                 }
                 // accel-ppp reads Cisco's commands in any attribute.
@@ -205,7 +205,7 @@ impl<'c> Draft<'c> {
                 rate => self.rates.set_all(
                     [Direction::Up, Direction::Down]
                         .into_iter()
-                        .zip(rate_formats::pair(rate, 1)?),
+                        .zip(rate_formats::parse_pair(rate, 1)?),
                 ),
             },
             Kind::Throttle => match text(item)? {
@@ -214,7 +214,7 @@ impl<'c> Draft<'c> {
                 rate => self.rates.set_all(
                     [Direction::Down, Direction::Up]
                         .into_iter()
-                        .zip(rate_formats::pair(rate, KILO)?),
+                        .zip(rate_formats::parse_pair(rate, KILO)?),
                 ),
             },
             Kind::RateLimit => self.rates.add_cisco(rate_formats::rate_limit(text(item)?)?),
@@ -250,7 +250,7 @@ impl<'c> Draft<'c> {
         Ok(Outcome::Applied)
     }
 
-    fn filter(&mut self, name: &str, scope: Scope) -> Taken {
+    fn filter(&mut self, name: &str, scope: Scope) -> ApplyResult {
         self.access.add_name(name, scope)?;
         let for_both_families = scope.for_both_families().name(name);
         Ok(match self.context.policies.knows(&for_both_families) {
@@ -260,7 +260,7 @@ impl<'c> Draft<'c> {
     }
 
     /// Adds the configured filters from a comma-separated MikroTik address list, and ignores unknown names.
-    fn optional_filters(&mut self, item: &Item<'_>) -> Taken {
+    fn optional_filters(&mut self, item: &Item<'_>) -> ApplyResult {
         let mut outcome = Outcome::Applied;
         for name in text(item).unwrap_or_default().split(',').map(str::trim) {
             match self.context.policies.knows(name) {
@@ -273,7 +273,7 @@ impl<'c> Draft<'c> {
 
     /// Sets the policy for a direction. A second policy for the same direction adds its filters, and fills
     /// the values that the first leaves unset.
-    fn policy(&mut self, name: &str, direction: Direction) -> Taken {
+    fn policy(&mut self, name: &str, direction: Direction) -> ApplyResult {
         let first = &mut self.policies[direction as usize];
         if !first.is_empty() && first != name {
             return self.filter(name, Scope::ALL);
@@ -283,7 +283,7 @@ impl<'c> Draft<'c> {
     }
 
     /// Parses `input|output NAME`. As in l2tpns, a number instead of a name is a rate in kbit/s.
-    fn service_policy(&mut self, arguments: &str) -> Taken {
+    fn service_policy(&mut self, arguments: &str) -> ApplyResult {
         const WRONG: &str = "must be \"service-policy input|output NAME\"";
         let [direction, name] = arguments.split_ascii_whitespace().collect::<Vec<_>>()[..] else {
             return Err(WRONG);
@@ -300,7 +300,7 @@ impl<'c> Draft<'c> {
 
     /// Applies a Cisco QoS policy pair. IOS uses bit/s and IOS XR uses kbit/s, so a `[[rate_attribute]]` may
     /// set the unit.
-    fn qos_class(&mut self, item: &Item<'_>, direction: Direction) -> Taken {
+    fn qos_class(&mut self, item: &Item<'_>, direction: Direction) -> ApplyResult {
         let text = text(item)?;
         if !text.contains('(') {
             return self.policy(text, direction);

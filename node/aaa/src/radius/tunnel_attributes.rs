@@ -40,22 +40,23 @@ const NOT_AN_ENDPOINT: &str = "must list addresses or DNS names of LNSs, each wi
 const UNREADABLE_PASSWORD: &str = "must be encrypted with the RADIUS secret (RFC 2868 §3.5) and not be empty";
 
 /// An unusable attribute: its index, and a description of the expected value.
-pub type Wrong = (usize, &'static str);
+pub type InvalidAttribute = (usize, &'static str);
 
 /// Returns the usable LNSs in order of preference, and the unusable attributes.
-pub fn read<'a>(attributes: impl Iterator<Item = Attribute<'a>>) -> (Vec<NextLns>, Vec<Wrong>) {
-    let mut reply = Reply::default();
+pub fn read<'a>(attributes: impl Iterator<Item = Attribute<'a>>) -> (Vec<NextLns>, Vec<InvalidAttribute>) {
+    let mut reply = TunnelCollector::default();
     for (place, a) in attributes.enumerate() {
         reply.place = place;
         match a.vendor {
-            None => reply.take_standard(&a),
-            Some(_) => reply.take_cisco(&a),
+            None => reply.add_standard(&a),
+            Some(_) => reply.add_cisco(&a),
         }
     }
     reply.finish()
 }
 
-/// The tag, the key in lower case and the value of a Cisco-AVPair `vpdn:KEY=VALUE`. A `*` instead of `=` marks a pair as optional.
+/// The tag, the key in lower case and the value of a Cisco-AVPair `vpdn:KEY=VALUE`. A `*` instead of `=`
+/// marks a pair as optional.
 fn vpdn_pair<'a>(a: &Attribute<'a>) -> Option<(u8, String, &'a [u8])> {
     if (a.vendor, a.kind) != (Some(CISCO), cisco::AV_PAIR) {
         return None;
@@ -75,7 +76,7 @@ type Instances<T> = Vec<Option<T>>;
 
 /// The attributes of one tag.
 #[derive(Default)]
-struct Tagged {
+struct TagGroup {
     types: Instances<()>,
     media: Instances<()>,
     /// One list for each attribute, with the priority group of each endpoint.
@@ -87,67 +88,67 @@ struct Tagged {
 }
 
 #[derive(Default)]
-struct Reply {
-    tags: BTreeMap<u8, Tagged>,
-    wrong: Vec<Wrong>,
+struct TunnelCollector {
+    tags: BTreeMap<u8, TagGroup>,
+    wrong: Vec<InvalidAttribute>,
     /// The index of the attribute that is being read, and of the last one with endpoints.
     place: usize,
     last_endpoints: usize,
 }
 
-impl Reply {
-    fn take_standard(&mut self, a: &Attribute<'_>) {
+impl TunnelCollector {
+    fn add_standard(&mut self, a: &Attribute<'_>) {
         let (tag, bytes) = a.tagged_octets();
         let number = a.tagged_u24().ok().map(|(_, number)| number);
         match a.kind {
-            attribute::TUNNEL_TYPE => self.take_type(tag, number == Some(TUNNEL_TYPE_L2TP)),
+            attribute::TUNNEL_TYPE => self.add_type(tag, number == Some(TUNNEL_TYPE_L2TP)),
             attribute::TUNNEL_MEDIUM_TYPE => {
                 let is_ip = matches!(number, Some(TUNNEL_MEDIUM_IPV4 | TUNNEL_MEDIUM_IPV6));
-                self.take_medium(tag, is_ip);
+                self.add_medium(tag, is_ip);
             }
-            attribute::TUNNEL_SERVER_ENDPOINT => self.take_endpoints(tag, bytes),
+            attribute::TUNNEL_SERVER_ENDPOINT => self.add_endpoints(tag, bytes),
             attribute::TUNNEL_PASSWORD => {
                 // Decrypted in place when the reply was verified: tag, two zeros, length, password.
                 let length = usize::from(a.value.get(3).copied().unwrap_or_default());
-                self.take_secret(tag, a.value.get(4..4 + length), UNREADABLE_PASSWORD);
+                self.add_secret(tag, a.value.get(4..4 + length), UNREADABLE_PASSWORD);
             }
-            attribute::TUNNEL_CLIENT_AUTH_ID => self.take_host_name(tag, bytes),
-            attribute::TUNNEL_ASSIGNMENT_ID => self.take_assignment(tag, bytes),
-            attribute::TUNNEL_PREFERENCE => self.take_preference(tag, number),
+            attribute::TUNNEL_CLIENT_AUTH_ID => self.add_host_name(tag, bytes),
+            attribute::TUNNEL_ASSIGNMENT_ID => self.add_assignment(tag, bytes),
+            attribute::TUNNEL_PREFERENCE => self.add_preference(tag, number),
             _ => {}
         }
     }
 
-    fn take_cisco(&mut self, a: &Attribute<'_>) {
+    fn add_cisco(&mut self, a: &Attribute<'_>) {
         let Some((tag, key, value)) = vpdn_pair(a) else {
             return;
         };
         let word = text(value).unwrap_or_default().to_ascii_lowercase();
         match key.as_str() {
-            "tunnel-type" => self.take_type(tag, word == "l2tp"),
-            "tunnel-medium-type" => self.take_medium(tag, matches!(&*word, "ip" | "ipv4" | "ipv6")),
-            "ip-addresses" | "ip-address" => self.take_endpoints(tag, value),
-            "l2tp-tunnel-password" => self.take_secret(tag, Some(value), "must have a tunnel password"),
-            "tunnel-id" => self.take_host_name(tag, value),
-            "tunnel-assignment-id" | "vpdn-group" => self.take_assignment(tag, value),
-            "tunnel-preference" => self.take_preference(tag, word.parse().ok()),
+            "tunnel-type" => self.add_type(tag, word == "l2tp"),
+            "tunnel-medium-type" => self.add_medium(tag, matches!(&*word, "ip" | "ipv4" | "ipv6")),
+            "ip-addresses" | "ip-address" => self.add_endpoints(tag, value),
+            "l2tp-tunnel-password" => self.add_secret(tag, Some(value), "must have a tunnel password"),
+            "tunnel-id" => self.add_host_name(tag, value),
+            "tunnel-assignment-id" | "vpdn-group" => self.add_assignment(tag, value),
+            "tunnel-preference" => self.add_preference(tag, word.parse().ok()),
             _ => {}
         }
     }
 
-    fn take_type(&mut self, tag: u8, is_l2tp: bool) {
+    fn add_type(&mut self, tag: u8, is_l2tp: bool) {
         let checked = self.check(is_l2tp.then_some(()), NOT_L2TP);
-        self.of(tag).types.push(checked);
+        self.tag_group(tag).types.push(checked);
     }
 
-    fn take_medium(&mut self, tag: u8, is_ip: bool) {
+    fn add_medium(&mut self, tag: u8, is_ip: bool) {
         let checked = self.check(is_ip.then_some(()), NOT_IP);
-        self.of(tag).media.push(checked);
+        self.tag_group(tag).media.push(checked);
     }
 
     /// Parses an endpoint list as a Cisco LAC does: commas and spaces separate LNSs that share the load, and
     /// `/` starts a group of backups.
-    fn take_endpoints(&mut self, tag: u8, bytes: &[u8]) {
+    fn add_endpoints(&mut self, tag: u8, bytes: &[u8]) {
         let list = self.check(text(bytes), NOT_AN_ENDPOINT).unwrap_or_default();
         let mut endpoints = Vec::new();
         for (group, members) in (0..=u8::MAX).zip(list.split('/')) {
@@ -157,33 +158,33 @@ impl Reply {
             }
         }
         self.last_endpoints = self.place;
-        self.of(tag).endpoints.push(endpoints);
+        self.tag_group(tag).endpoints.push(endpoints);
     }
 
-    fn take_secret(&mut self, tag: u8, secret: Option<&[u8]>, expected: &'static str) {
+    fn add_secret(&mut self, tag: u8, secret: Option<&[u8]>, expected: &'static str) {
         let secret = secret.filter(|secret| !secret.is_empty()).map(Secret::new);
         let checked = self.check(secret, expected);
-        self.of(tag).secrets.push(checked);
+        self.tag_group(tag).secrets.push(checked);
     }
 
-    fn take_host_name(&mut self, tag: u8, bytes: &[u8]) {
+    fn add_host_name(&mut self, tag: u8, bytes: &[u8]) {
         let checked = self.check(text(bytes).map(str::to_owned), "must be text");
-        self.of(tag).host_names.push(checked);
+        self.tag_group(tag).host_names.push(checked);
     }
 
-    fn take_assignment(&mut self, tag: u8, bytes: &[u8]) {
+    fn add_assignment(&mut self, tag: u8, bytes: &[u8]) {
         // RFC 2868 §3.7 allows any bytes, and only equality matters.
         let name = text(bytes).map_or_else(|| bytes.escape_ascii().to_string(), str::to_owned);
         let checked = self.check(Some(name).filter(|name| !name.is_empty()), "must not be empty");
-        self.of(tag).assignments.extend(checked.map(Some));
+        self.tag_group(tag).assignments.extend(checked.map(Some));
     }
 
-    fn take_preference(&mut self, tag: u8, preference: Option<u32>) {
+    fn add_preference(&mut self, tag: u8, preference: Option<u32>) {
         let checked = self.check(preference, "must be a number");
-        self.of(tag).preferences.extend(checked);
+        self.tag_group(tag).preferences.extend(checked);
     }
 
-    fn of(&mut self, tag: u8) -> &mut Tagged {
+    fn tag_group(&mut self, tag: u8) -> &mut TagGroup {
         self.tags.entry(tag).or_default()
     }
 
@@ -196,13 +197,16 @@ impl Reply {
         value
     }
 
-    fn finish(mut self) -> (Vec<NextLns>, Vec<Wrong>) {
+    fn finish(mut self) -> (Vec<NextLns>, Vec<InvalidAttribute>) {
         let defaults = self.tags.remove(&UNTAGGED).unwrap_or_default();
         // Untagged endpoints are separate tunnels, unless a tag without endpoints supplies their settings.
-        let takes_endpoints = |tagged: &Tagged| tagged.endpoints.is_empty() && !tagged.types.contains(&None);
+        let takes_endpoints =
+            |tagged: &TagGroup| tagged.endpoints.is_empty() && !tagged.types.contains(&None);
         let untagged = (!self.tags.values().any(takes_endpoints)).then_some(&defaults);
         let tunnels = self.tags.values().chain(untagged);
-        let mut all: Vec<NextLns> = tunnels.flat_map(|tagged| tagged.lnss(&defaults)).collect();
+        let mut all: Vec<NextLns> = tunnels
+            .flat_map(|tagged| tagged.lns_candidates(&defaults))
+            .collect();
         all.sort_by_key(|next| next.priority);
         let mut found: Vec<NextLns> = Vec::new();
         for next in all {
@@ -221,8 +225,8 @@ impl Reply {
     }
 }
 
-impl Tagged {
-    fn lnss(&self, defaults: &Self) -> Vec<NextLns> {
+impl TagGroup {
+    fn lns_candidates(&self, defaults: &Self) -> Vec<NextLns> {
         let lists = own_or(&self.endpoints, &defaults.endpoints);
         let of_list = |(index, list): (usize, &Vec<(u8, Endpoint)>)| {
             let place = (index, lists.len());

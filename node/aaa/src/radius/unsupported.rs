@@ -3,7 +3,7 @@
 use holdfast_config::radius_attributes::dictionary::vendor::ERX;
 use holdfast_config::radius_attributes::{Action, Unsupported};
 
-use super::attribute_results::{Finding, Outcome};
+use super::attribute_results::{AttributeResult, Outcome};
 use super::items::Item;
 
 /// The rejection reason for a volume of 0 that accompanies a non-zero volume, such as the low word of 4 GiB.
@@ -36,10 +36,11 @@ pub fn is_main_vrf(name: &str) -> bool {
 }
 
 /// Keeps the low word of a volume from being reported as "no limit" when its Gigawords are not 0.
-pub fn join_volumes(findings: &mut [Finding<'_>]) {
-    let is_volume = |finding: &Finding<'_>| finding.item.action == Action::Unsupported(Unsupported::Quota);
+pub fn join_volumes(findings: &mut [AttributeResult<'_>]) {
+    let is_volume =
+        |finding: &AttributeResult<'_>| finding.item.action == Action::Unsupported(Unsupported::Quota);
     let is_limit =
-        |finding: &Finding<'_>| is_volume(finding) && matches!(finding.outcome, Outcome::Rejected(_));
+        |finding: &AttributeResult<'_>| is_volume(finding) && matches!(finding.outcome, Outcome::Rejected(_));
     if findings.iter().any(is_limit) {
         for finding in findings {
             if is_volume(finding) && matches!(finding.outcome, Outcome::Ignored(_)) {

@@ -13,7 +13,7 @@ pub struct KeyInfo {
     pub is_list: bool,
     /// Example values, in the syntax of environment variables.
     pub examples: Vec<&'static str>,
-    pub missing: Missing,
+    pub missing: WhenMissing,
     pub needs_restart: bool,
     /// The table version of the first release that has the key; 0 if commit 05707f7 has it.
     pub since: u32,
@@ -43,7 +43,7 @@ pub enum Kind {
 
 /// The behaviour when a key is not set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Missing {
+pub enum WhenMissing {
     /// The key is required.
     #[default]
     Error,

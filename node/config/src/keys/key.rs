@@ -12,7 +12,7 @@ use std::fmt::{Debug, Display};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use super::{Change, Declaration, KeyInfo, Kind, Missing, Visitor};
+use super::{Change, Declaration, KeyInfo, Kind, Visitor, WhenMissing};
 use crate::Secret;
 use crate::load::read::{MISSING, Scalar, Section};
 use crate::values::Name;
@@ -102,7 +102,7 @@ pub fn secret(file_key: &'static str, file_example: &'static str, what: &str) ->
         name: file_key,
         description: format!("A file that contains the {what}. Use it instead of `{own_key}`."),
         examples: vec![file_example],
-        missing: Missing::Described("none"),
+        missing: WhenMissing::Described("none"),
         listed_after: Some(own_key),
         ..KeyInfo::default()
     });
@@ -133,7 +133,7 @@ impl<T: Field> Key<T> {
     pub fn default(mut self, value: impl Display) -> Self {
         let value = value.to_string();
         self.fallback = Section::detached(Some(("default", &value)), |mut s| (self.read)(&mut s, "default"));
-        self.with(|key| key.missing = Missing::Value(value))
+        self.with(|key| key.missing = WhenMissing::Value(value))
     }
 
     /// A missing key is `None`. The manual shows `meaning` as the default.
@@ -151,7 +151,7 @@ impl<T: Field> Key<T> {
     /// `meaning` as the default.
     pub fn unset(mut self, meaning: &'static str, value: T) -> Self {
         self.fallback = Some(value);
-        self.with(|key| key.missing = Missing::Described(meaning))
+        self.with(|key| key.missing = WhenMissing::Described(meaning))
     }
 
     /// A missing key is an error.

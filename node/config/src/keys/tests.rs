@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::{KeyInfo, Missing};
+use super::{KeyInfo, WhenMissing};
 use crate::sections::SECTIONS;
 use crate::{Config, Reload};
 
@@ -194,7 +194,7 @@ fn candidates(key: &KeyInfo) -> Vec<String> {
         all.push("\"0123456789abcdef\"".to_owned());
     }
     all.extend(key.range().iter().flatten().map(|end| key.to_toml(end)));
-    if let Missing::Value(default) = &key.missing {
+    if let WhenMissing::Value(default) = &key.missing {
         all.extend(default.parse::<u64>().map(|number| (number + 1).to_string()));
     }
     all
@@ -248,12 +248,12 @@ fn each_section_is_read_with_the_keys_that_the_manual_lists() {
 }
 
 #[test]
-fn defaults_are_what_a_missing_key_means() {
+fn omitting_a_key_equals_setting_its_default() {
     for (section, key) in keys() {
         let name = format!("{section} {}", key.name);
         let without = samples(&section, key.name, None);
         match &key.missing {
-            Missing::Value(default) => {
+            WhenMissing::Value(default) => {
                 let with = samples(&section, key.name, Some(&key.to_toml(default)));
                 let is_same = |(with, without): (&String, &String)| {
                     parse(with).is_ok_and(|with| parse(without) == Ok(with))
@@ -263,7 +263,7 @@ fn defaults_are_what_a_missing_key_means() {
                     "{name}: {default} is not the default"
                 );
             }
-            Missing::Described(meaning) if !meaning.starts_with("required") => {}
+            WhenMissing::Described(meaning) if !meaning.starts_with("required") => {}
             _ => assert!(
                 without.iter().any(|text| parse(text).is_err()),
                 "{name} may be missing"

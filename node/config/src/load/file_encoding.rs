@@ -7,7 +7,7 @@ use std::path::Path;
 
 /// The file is neither valid UTF-8 nor valid UTF-16.
 #[derive(Debug, PartialEq, Eq)]
-pub struct NoText {
+pub struct EncodingError {
     /// The line number, starting at 1.
     pub line: Option<usize>,
     /// The problem and its remedy.
@@ -34,7 +34,7 @@ pub fn read_at_most(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
 
 /// Decodes the contents of a file. TOML never contains NUL, so a zero in the first two bytes indicates
 /// UTF-16.
-pub fn decode(octets: Vec<u8>) -> Result<String, NoText> {
+pub fn decode(octets: Vec<u8>) -> Result<String, EncodingError> {
     match octets.as_slice() {
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
@@ -44,11 +44,11 @@ pub fn decode(octets: Vec<u8>) -> Result<String, NoText> {
     }
 }
 
-fn utf8(octets: Vec<u8>) -> Result<String, NoText> {
+fn utf8(octets: Vec<u8>) -> Result<String, EncodingError> {
     String::from_utf8(octets).map_err(|error| {
         let at = error.utf8_error().valid_up_to();
         let octets = error.as_bytes();
-        NoText {
+        EncodingError {
             line: Some(1 + octets[..at].iter().filter(|octet| **octet == b'\n').count()),
             text: format!(
                 "is not UTF-8: this line contains the byte 0x{:02x}, which suggests Latin-1; save the file \
@@ -59,13 +59,13 @@ fn utf8(octets: Vec<u8>) -> Result<String, NoText> {
     })
 }
 
-fn utf16(octets: &[u8], number: fn([u8; 2]) -> u16) -> Result<String, NoText> {
+fn utf16(octets: &[u8], number: fn([u8; 2]) -> u16) -> Result<String, EncodingError> {
     let (pairs, rest) = octets.as_chunks::<2>();
     let units = pairs.iter().map(|pair| number(*pair));
     let text: Result<String, _> = char::decode_utf16(units).collect();
     match text {
         Ok(text) if rest.is_empty() => Ok(text),
-        _ => Err(NoText {
+        _ => Err(EncodingError {
             line: None,
             text: "appears to be damaged UTF-16; save the file as UTF-8".to_owned(),
         }),

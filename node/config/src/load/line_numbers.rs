@@ -12,7 +12,7 @@ const PATH_BYTES_MAX: usize = 128;
 
 /// Maps key paths such as `ppp.mru`, `user[2]` and `node.listen[1]` to their line numbers.
 #[derive(Debug, Default)]
-pub struct Lines(BTreeMap<String, usize>);
+pub struct LineNumbers(BTreeMap<String, usize>);
 
 /// A TOML syntax error.
 #[derive(Debug, PartialEq, Eq)]
@@ -23,13 +23,13 @@ pub struct SyntaxError {
     pub text: String,
 }
 
-impl Lines {
+impl LineNumbers {
     /// Indexes the keys of `text`. Fails if the text is not valid TOML, in which case no further check is
     /// possible.
     pub fn of(text: &str) -> Result<Self, SyntaxError> {
         let starts = LineStarts::of(text);
         let document = Document::parse(text).map_err(|error| syntax_error(text, &starts, &error))?;
-        let mut lines = Walk {
+        let mut lines = KeyIndexer {
             starts,
             found: BTreeMap::new(),
         };
@@ -53,7 +53,7 @@ fn syntax_error(text: &str, starts: &LineStarts, error: &TomlError) -> SyntaxErr
     let line = error.span().map(|span| starts.line(span.start));
     let foreign = line
         .and_then(|line| text.lines().nth(line - 1))
-        .and_then(foreign_character);
+        .and_then(lookalike_character_error);
     let text = match foreign {
         Some(text) => text,
         None => format!("not valid TOML: {}", error.message().trim().replace('\n', ", ")),
@@ -63,7 +63,7 @@ fn syntax_error(text: &str, starts: &LineStarts, error: &TomlError) -> SyntaxErr
 
 /// Reports a typographic quote or a Unicode space, which word processors and web pages substitute for the
 /// ASCII character.
-fn foreign_character(line: &str) -> Option<String> {
+fn lookalike_character_error(line: &str) -> Option<String> {
     line.char_indices().find_map(|(at, c)| {
         let plain = match c {
             '“' | '”' | '„' | '‟' | '«' | '»' => "a plain \"",
@@ -96,12 +96,12 @@ impl LineStarts {
     }
 }
 
-struct Walk {
+struct KeyIndexer {
     starts: LineStarts,
     found: BTreeMap<String, usize>,
 }
 
-impl Walk {
+impl KeyIndexer {
     fn note(&mut self, path: String, span: Option<Range<usize>>) {
         if let Some(span) = span {
             let line = self.starts.line(span.start);
@@ -195,7 +195,7 @@ name = \"b\"
 
     #[test]
     fn finds_keys_list_elements_and_tables() {
-        let lines = Lines::of(TEXT).expect("valid TOML");
+        let lines = LineNumbers::of(TEXT).expect("valid TOML");
         assert_eq!(lines.line("node.name"), Some(2));
         assert_eq!(lines.line("node.listen"), Some(3));
         assert_eq!(lines.line("node.listen[1]"), Some(5));
@@ -205,16 +205,16 @@ name = \"b\"
     }
 
     #[test]
-    fn a_missing_key_is_at_the_head_of_its_table() {
-        let lines = Lines::of(TEXT).expect("valid TOML");
+    fn missing_key_maps_to_the_line_of_its_table_header() {
+        let lines = LineNumbers::of(TEXT).expect("valid TOML");
         assert_eq!(lines.line("user[1].password"), Some(11));
         assert_eq!(lines.line("ppp.mru"), Some(13));
         assert_eq!(lines.line("pool"), None);
     }
 
     #[test]
-    fn no_toml_at_all() {
-        let error = Lines::of("[node]\nname = \"hunter2\nid = 1\n").expect_err("an open string");
+    fn syntax_error_has_the_line_number_but_not_its_content() {
+        let error = LineNumbers::of("[node]\nname = \"hunter2\nid = 1\n").expect_err("an open string");
         assert_eq!(error.line, Some(2));
         assert!(!error.text.contains("hunter2"), "{}", error.text);
     }

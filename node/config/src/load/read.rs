@@ -13,10 +13,10 @@ use std::time::Duration;
 
 use config::{Map, Value, ValueKind};
 
-use super::line_numbers::{Lines, join};
+use super::line_numbers::{LineNumbers, join};
 use super::secret_file::SecretFiles;
 use crate::Secret;
-use crate::error::{Location, Mistake};
+use crate::error::{Location, ValidationError};
 use crate::keys::{Declared, KeyInfo, Kind};
 use crate::values::duration;
 
@@ -109,18 +109,18 @@ impl Reader {
     }
 
     /// Returns all errors: first those in the file, sorted by line, then those in the environment.
-    pub fn into_mistakes(self, lines: &Lines) -> Vec<Mistake> {
-        let placed = |(key, text): (String, String)| Mistake {
+    pub fn into_mistakes(self, lines: &LineNumbers) -> Vec<ValidationError> {
+        let placed = |(key, text): (String, String)| ValidationError {
             place: self.place(lines, &key),
             key,
             text,
         };
-        let mut mistakes: Vec<Mistake> = self.mistakes.take().into_iter().map(placed).collect();
+        let mut mistakes: Vec<ValidationError> = self.mistakes.take().into_iter().map(placed).collect();
         mistakes.sort_by(|a, b| (&a.place, &a.key).cmp(&(&b.place, &b.key)));
         mistakes
     }
 
-    fn place(&self, lines: &Lines, key: &str) -> Location {
+    fn place(&self, lines: &LineNumbers, key: &str) -> Location {
         let whole = key.split('[').next().unwrap_or(key);
         match self.variables.get(key).or_else(|| self.variables.get(whole)) {
             Some(variable) => Location::Environment(variable.clone()),

@@ -10,7 +10,7 @@ use super::read::Section;
 use crate::Secret;
 
 /// The maximum size of a secret file. A larger file is probably the wrong one.
-const OCTETS_MAX: u64 = 4096;
+const FILE_BYTES_MAX: u64 = 4096;
 
 /// Whether secret files are read, and from where.
 #[derive(Clone, Debug)]
@@ -60,11 +60,11 @@ fn read(path: &Path) -> Result<Secret, String> {
     let shown = path.display();
     let mut octets = Zeroizing::new(Vec::new());
     File::open(path)
-        .and_then(|file| file.take(OCTETS_MAX + 1).read_to_end(&mut octets))
+        .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut octets))
         .map_err(|error| format!("{shown} cannot be read: {error}"))?;
-    if octets.len() as u64 > OCTETS_MAX {
+    if octets.len() as u64 > FILE_BYTES_MAX {
         return Err(format!(
-            "{shown} is larger than {OCTETS_MAX} bytes, the limit for a secret file; check that this is the \
+            "{shown} is larger than {FILE_BYTES_MAX} bytes, the limit for a secret file; check that this is the \
              right file"
         ));
     }

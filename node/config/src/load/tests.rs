@@ -7,7 +7,7 @@ use crate::test_config;
 use crate::values::pem;
 
 #[test]
-fn a_file_above_the_limit_is_refused_and_so_is_one_without_end() {
+fn oversized_and_endless_files_are_rejected() {
     let folder = tempfile::tempdir().expect("a folder");
     let sparse = folder.path().join("large");
     let file = File::create(&sparse).expect("a file");

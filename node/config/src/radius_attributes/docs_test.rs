@@ -43,7 +43,7 @@ fn documented(heading: &str) -> Vec<&'static str> {
 }
 
 #[test]
-fn the_manual_shows_the_table() {
+fn documented_attributes_match_the_table() {
     let mut headings: Vec<_> = TABLE.iter().map(|row| section(row.action)).collect();
     headings.sort_unstable();
     headings.dedup();

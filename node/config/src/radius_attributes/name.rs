@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 use super::Action;
 use super::dictionary::vendor::{CISCO, cisco};
 use super::dictionary::{self, attribute};
-use super::table::{self, INTERFACE_CONFIG, Known, Row};
+use super::table::{self, INTERFACE_CONFIG, KnownAttribute, Row};
 
 /// Keys are truncated to this length, because a RADIUS server chooses the key and it becomes a metric label.
 const KEY_CHARACTERS_MAX: usize = 64;
@@ -17,7 +17,7 @@ const KEY_CHARACTERS_MAX: usize = 64;
 const COMMAND_WORDS: usize = 2;
 const AV_PAIR: &str = "Cisco-AVPair";
 
-type Entry = (&'static Known, &'static Row);
+type Entry = (&'static KnownAttribute, &'static Row);
 
 /// Indexes the attribute table by vendor and type number. Cisco AV pairs are not included.
 static BY_NUMBER: LazyLock<HashMap<(Option<u32>, u8), Entry>> = LazyLock::new(|| {
@@ -212,7 +212,8 @@ impl fmt::Display for AttributeName {
     }
 }
 
-/// The part of a Cisco key before the colon. Cisco's platforms write the same pair with `ip:`, `ipv4:`, `lcp:`, `subscriber:` or nothing.
+/// The part of a Cisco key before the colon. Cisco's platforms write the same pair with `ip:`, `ipv4:`,
+/// `lcp:`, `subscriber:` or nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Protocol {
     Ipv6,
@@ -268,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn spellings() {
+    fn alternative_spellings_parse_to_the_canonical_name() {
         for (text, shown) in [
             ("filter-id", "Filter-Id"),
             ("11", "Filter-Id"),
@@ -305,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_covers_its_parts() {
+    fn general_name_covers_more_specific_names() {
         for (wide, narrow, expected) in [
             ("Cisco-AVPair", "ip:inacl", true),
             ("26.9", "ip:inacl", true),

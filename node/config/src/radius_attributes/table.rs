@@ -1,6 +1,7 @@
 //! The one table that decides what happens to each attribute of an Access-Accept or CoA-Request.
 //!
-//! An attribute that is not listed has no effect and is reported. docs/radius-attributes.md shows this table, and a test compares the two.
+//! An attribute that is not listed has no effect and is reported. docs/radius-attributes.md shows this table,
+//! and a test compares the two.
 
 use super::Direction::{Down, Up};
 use super::Family::{V4, V6};
@@ -20,12 +21,12 @@ pub struct Row {
     /// Describes the action for the manual and for `holdfast radius test`.
     pub effect: &'static str,
     /// The attributes in the group.
-    pub attributes: &'static [Known],
+    pub attributes: &'static [KnownAttribute],
 }
 
 /// One attribute of the table.
 #[derive(Debug)]
-pub struct Known {
+pub struct KnownAttribute {
     /// `None` for an attribute outside Vendor-Specific.
     pub vendor: Option<u32>,
     /// The attribute's type number.
@@ -43,14 +44,14 @@ pub const INTERFACE_CONFIG: &str = "lcp:interface-config";
 const BIT: u64 = 1;
 const KBIT: u64 = 1_000;
 
-const fn standard(kind: u8) -> Known {
+const fn standard(kind: u8) -> KnownAttribute {
     let name = dictionary::name(kind).expect("the dictionary has every standard attribute of the table");
     unassigned(kind, name)
 }
 
 /// A number outside Vendor-Specific that a vendor uses without an assignment by IANA.
-const fn unassigned(kind: u8, name: &'static str) -> Known {
-    Known {
+const fn unassigned(kind: u8, name: &'static str) -> KnownAttribute {
+    KnownAttribute {
         vendor: None,
         kind,
         name,
@@ -58,15 +59,15 @@ const fn unassigned(kind: u8, name: &'static str) -> Known {
     }
 }
 
-const fn vsa(vendor: u32, kind: u8, name: &'static str) -> Known {
-    Known {
+const fn vsa(vendor: u32, kind: u8, name: &'static str) -> KnownAttribute {
+    KnownAttribute {
         vendor: Some(vendor),
         ..unassigned(kind, name)
     }
 }
 
-const fn pair(key: &'static str) -> Known {
-    Known {
+const fn pair(key: &'static str) -> KnownAttribute {
+    KnownAttribute {
         key,
         ..vsa(CISCO, cisco::AV_PAIR, "Cisco-AVPair")
     }
@@ -329,7 +330,7 @@ pub static TABLE: &[Row] = rows! {
 };
 
 /// Every attribute of the table, with its row.
-pub fn all() -> impl Iterator<Item = (&'static Known, &'static Row)> {
+pub fn all() -> impl Iterator<Item = (&'static KnownAttribute, &'static Row)> {
     let with_row = |row: &'static Row| row.attributes.iter().map(move |known| (known, row));
     TABLE.iter().flat_map(with_row)
 }

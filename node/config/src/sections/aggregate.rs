@@ -27,8 +27,8 @@ section! {
         realms: Vec<String> = list().example("shop.example").default(""),
         /// Only sessions with one of these `[[policy]]` sections. `[]` matches all sessions.
         policies: Vec<String> = list().example("fibre").default(""),
-        /// Only sessions for which RADIUS has sent a Class that matches one of these patterns. `*` and `?` are wildcards, and
-        /// letter case is ignored. `[]` matches all sessions.
+        /// Only sessions for which RADIUS has sent a Class that matches one of these patterns. `*` and `?`
+        /// are wildcards, and letter case is ignored. `[]` matches all sessions.
         classes: Vec<Pattern> = list().example("reseller-7*").default(""),
     }
 }
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn an_aggregate_that_would_be_ignored_is_refused() {
+    fn shadowed_or_invalid_aggregates_are_rejected() {
         let realms: Vec<_> = (0..=AGGREGATES_MAX)
             .map(|at| format!("realms = ['r{at}']"))
             .collect();
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_is_policed_only_if_all_its_policies_say_so() {
+    fn session_is_policed_only_if_all_its_policies_police() {
         let config = crate::test_config::with(
             "[[policy]]\nname = 'fibre'\nrate_mode = 'police'\n[[policy]]\nname = 'dsl'\n",
         );

@@ -19,7 +19,7 @@ pub const PORT: u16 = 1710;
 const MEMBERS_MAX: usize = 9;
 
 /// The placeholder for a missing or invalid address.
-const NOWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
+const PLACEHOLDER_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
 section! {
     /// `[cluster]`
@@ -28,7 +28,7 @@ section! {
         id: String = text(|id: ClusterId| id.0).example("isp-2").required().restart(),
         /// TCP and UDP address for traffic between the members. Only the other members need to reach it.
         listen: SocketAddr = converted(|address: WithPort<PORT>| address.0).example("10.0.0.1:1710")
-            .required_or(NOWHERE).restart(),
+            .required_or(PLACEHOLDER_ADDRESS).restart(),
         /// The CA certificates (PEM) that verify the members' certificates.
         ca: PathBuf = value().example("/etc/holdfast/other-ca.pem").required().restart(),
         /// This node's certificate (PEM). `{id}` in the path is replaced with the node's ID. A reload picks
@@ -68,7 +68,7 @@ section! {
         /// The address at which the other members reach this member. A DNS name, as in
         /// `lns-1.isp.example:1710`, is resolved for each new connection. A change of this node's own address
         /// needs a restart.
-        address: MemberAddress = value().example("10.0.0.9:1710").required_or(MemberAddress::At(NOWHERE)),
+        address: MemberAddress = value().example("10.0.0.9:1710").required_or(MemberAddress::At(PLACEHOLDER_ADDRESS)),
         /// A witness stores the session table and votes, but serves no subscribers. When a member becomes a
         /// witness, its tunnels move to other members; they move back when the key is `false` again.
         witness: bool = value().default(false),
@@ -77,15 +77,15 @@ section! {
 
 /// Replaced with the node's ID in the paths of its certificate and key, so that all members can use the same
 /// configuration file.
-const ID: &str = "{id}";
+const ID_PLACEHOLDER: &str = "{id}";
 
 /// Replaces `{id}` in the paths of the node's certificate and key.
-pub fn name_own_files(config: &mut Config) {
+pub fn expand_node_id_in_paths(config: &mut Config) {
     let id = config.node.id.to_string();
     if let Some(cluster) = &mut config.cluster {
         for path in [&mut cluster.certificate, &mut cluster.key] {
-            if let Some(text) = path.to_str().filter(|text| text.contains(ID)) {
-                *path = text.replace(ID, &id).into();
+            if let Some(text) = path.to_str().filter(|text| text.contains(ID_PLACEHOLDER)) {
+                *path = text.replace(ID_PLACEHOLDER, &id).into();
             }
         }
     }
@@ -106,7 +106,7 @@ pub fn check(config: &Config, reader: &Reader) {
             );
             reader.mistake(&format!("member[{index}].id"), text);
         }
-        if is_mistaken(&member.address) {
+        if is_placeholder(&member.address) {
             continue;
         }
         let key = format!("member[{index}].address");
@@ -162,7 +162,7 @@ fn this_node(config: &Config, cluster: &ClusterConfig, reader: &Reader) {
         reader.mistake("cluster", text);
         return;
     };
-    if listen == NOWHERE || is_mistaken(&own.address) {
+    if listen == PLACEHOLDER_ADDRESS || is_placeholder(&own.address) {
         return;
     }
     // DNS names are not resolved here, so only a literal address is compared.
@@ -223,8 +223,8 @@ pub fn is_cluster_id(text: &str) -> bool {
 }
 
 /// Whether `address` is the placeholder for a missing or invalid address.
-fn is_mistaken(address: &MemberAddress) -> bool {
-    *address == MemberAddress::At(NOWHERE)
+fn is_placeholder(address: &MemberAddress) -> bool {
+    *address == MemberAddress::At(PLACEHOLDER_ADDRESS)
 }
 
 impl Scalar for MemberAddress {

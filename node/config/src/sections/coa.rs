@@ -7,7 +7,7 @@ use std::time::Duration;
 use ipnet::IpNet;
 
 use crate::Secret;
-use crate::check::once_each;
+use crate::check::check_unique_addresses;
 use crate::keys::{default_from_keys, duration, list_of, no_key, secret, section, value};
 use crate::load::read::{Reader, Section};
 use crate::model::Config;
@@ -77,7 +77,7 @@ pub(crate) fn client_rules(client: &mut Client, _: &Section<'_>) {
 /// Reports duplicate or conflicting addresses, and a listener without any client.
 pub fn check(config: &Config, reader: &Reader) {
     let CoaConfig { listen, policy } = &config.coa;
-    once_each("coa.listen", listen, reader);
+    check_unique_addresses("coa.listen", listen, reader);
     let of_l2tp: HashSet<&SocketAddr> = config.node.listen.iter().collect();
     for (index, address) in listen.iter().enumerate() {
         let key = format!("coa.listen[{index}]");
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_port_is_answered_with_that_of_the_service() {
+    fn missing_port_error_suggests_the_default_port() {
         for (section, port) in [("node", 1701), ("coa", 3799), ("http", 9701)] {
             let errors = parse(&format!("[{section}]\nlisten = [\"10.0.0.1\"]\n")).expect_err("no port");
             let expected = format!("{section}.listen[0]: needs a port: \"10.0.0.1:{port}\"");
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn off_unless_somebody_listens() {
+    fn coa_is_off_by_default_and_its_keys_are_parsed() {
         assert_eq!(parse("").expect("no mistake").coa, CoaConfig::default());
         let text = "[coa]\nlisten = [\"0.0.0.0:3799\"]\nwindow = \"60s\"\nrequire_event_timestamp = false\n\
                     [[coa_client]]\naddress = \"10.0.0.5\"\nsecret = \"s\"\n\
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_named() {
+    fn invalid_coa_settings_are_reported() {
         for (text, expected) in [
             ("[coa]\nlisten = [\"0.0.0.0:3799\"]\n", "no [[coa_client]]"),
             ("[[coa_client]]\nsecret = \"s\"\n", "coa_client[0].address"),
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_change_at_once_and_sockets_at_the_next_start() {
+    fn reload_applies_clients_but_listen_needs_a_restart() {
         let of = |port: u16, secret: &str| {
             let text = format!(
                 "[coa]\nlisten = [\"0.0.0.0:{port}\"]\n[[coa_client]]\naddress = \"10.0.0.5\"\nsecret = \"{secret}\"\n"

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use holdfast_dataplane::filter::flow::Transport;
 use holdfast_dataplane::filter::portal::{LOCATION_MAX, Redirect};
-use holdfast_dataplane::filter::{Action, Answer, Direction, Filter, Flow, Rule};
+use holdfast_dataplane::filter::{Action, DenyReply, Direction, Filter, Flow, Rule};
 use holdfast_dataplane::ip::TCP;
 
 use crate::keys::{choices, list, name, section, value};
@@ -68,17 +68,17 @@ impl Portal {
 
 impl FilterConfig {
     /// Returns the packet threads' response to a denied packet.
-    pub fn answer(&self) -> Answer {
+    pub fn answer(&self) -> DenyReply {
         match (&self.portal, self.answer) {
-            (Some(portal), _) => Answer::Portal(Redirect::new(&portal.0)),
-            (None, FilterAnswer::Icmp) => Answer::Prohibited,
-            (None, FilterAnswer::None) => Answer::Silence,
+            (Some(portal), _) => DenyReply::Portal(Redirect::new(&portal.0)),
+            (None, FilterAnswer::Icmp) => DenyReply::Prohibited,
+            (None, FilterAnswer::None) => DenyReply::Silence,
         }
     }
 
     /// Returns the rules that let redirected subscribers reach the portal even on a protected address: the
     /// filter's permits for a specific address and port, and one for the portal itself.
-    pub(crate) fn to_portal(&self) -> Vec<Rule> {
+    pub(crate) fn portal_access_rules(&self) -> Vec<Rule> {
         let Some(portal) = &self.portal else {
             return Vec::new();
         };
@@ -105,7 +105,7 @@ impl FilterConfig {
     }
 
     /// Whether the rules permit a TCP connection from a subscriber to this address and port.
-    fn lets_connect(&self, (server, port): (IpAddr, u16)) -> bool {
+    fn permits_connection(&self, (server, port): (IpAddr, u16)) -> bool {
         let any = match server {
             IpAddr::V4(_) => IpAddr::from(Ipv4Addr::UNSPECIFIED),
             IpAddr::V6(_) => IpAddr::from(Ipv6Addr::UNSPECIFIED),
@@ -113,7 +113,7 @@ impl FilterConfig {
         let filter = Filter::new(
             &self.name,
             self.rules.clone(),
-            Answer::Silence,
+            DenyReply::Silence,
             Default::default(),
         );
         let segment = |source, destination, flags| Transport::Tcp {
@@ -199,7 +199,7 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
             );
         }
         let server = filter.portal.as_ref().and_then(Portal::server);
-        if let Some(server) = server.filter(|server| !filter.lets_connect(*server)) {
+        if let Some(server) = server.filter(|server| !filter.permits_connection(*server)) {
             reader.mistake(
                 &format!("filter[{index}].portal"),
                 format!(
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_garden() {
+    fn walled_garden_filter_is_parsed() {
         let config = parse(
             "[[filter]]\nname = \"garden\"\nportal = \"http://192.0.2.80:8080/pay?line=1\"\n\
              rules = [\"permit both tcp from any to 192.0.2.80 8080\", \"deny in ip from any to any\"]\n\
@@ -248,12 +248,12 @@ mod tests {
             panic!("two filters")
         };
         assert_eq!((garden.rules.len(), config.policies[0].filters.len()), (2, 2));
-        assert!(matches!(garden.answer(), Answer::Portal(_)));
-        assert_eq!((none.answer(), none.rules.len()), (Answer::Silence, 0));
+        assert!(matches!(garden.answer(), DenyReply::Portal(_)));
+        assert_eq!((none.answer(), none.rules.len()), (DenyReply::Silence, 0));
     }
 
     #[test]
-    fn mistakes_say_what_would_be_right() {
+    fn invalid_filters_are_reported_with_hints() {
         for (more, expected) in [
             ("[[filter]]\nname = \"f\"\n", "filter[0].rules: is missing"),
             (

@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 use std::net::IpAddr;
 
-use holdfast_lns::dialling::endpoint::{BadEndpoint, Endpoint};
-use holdfast_lns::switching::relayed_avps::Told;
+use holdfast_lns::dialling::endpoint::{Endpoint, ParseEndpointError};
+use holdfast_lns::switching::relayed_avps::RelayOptions;
 use holdfast_telemetry::names::with_realm;
 
 use crate::keys::{keys_of, list, name, secret, section, value};
@@ -41,7 +41,7 @@ section! {
         /// With `"routed"`, new tunnels to the next LNS use only an [IPsec interface](ipsec.md#routed-mode).
         ipsec: PeerIpsec = value().default("off"),
         /// The details of a call that are sent to the next LNS.
-        told: Told = keys_of!(Told {
+        told: RelayOptions = keys_of!(RelayOptions {
             /// Whether to send the Calling Number and Called Number AVPs to the next LNS.
             numbers: bool = value().default(true),
             /// Whether to send the access line information (RFC 5515) to the next LNS.
@@ -55,13 +55,14 @@ section! {
 
 /// The name of tunnels that a RADIUS server requests. It may be followed by a colon and a name that the
 /// server chose.
-pub const BY_RADIUS: &str = "radius";
+pub const RADIUS_TUNNEL_NAME: &str = "radius";
 /// The message for a section that uses this reserved name.
-pub(crate) const OF_RADIUS: &str = "is reserved for tunnels that RADIUS servers request; choose another name";
+pub(crate) const RESERVED_NAME_MESSAGE: &str =
+    "is reserved for tunnels that RADIUS servers request; choose another name";
 
 /// Whether `name` is reserved for tunnels that a RADIUS server requests.
-pub(crate) fn is_of_radius(name: &str) -> bool {
-    let rest = name.strip_prefix(BY_RADIUS);
+pub(crate) fn is_radius_tunnel_name(name: &str) -> bool {
+    let rest = name.strip_prefix(RADIUS_TUNNEL_NAME);
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(':'))
 }
 
@@ -69,10 +70,10 @@ impl Scalar for Endpoint {
     fn from_raw(raw: &Raw) -> Result<Self, String> {
         let text = raw.text()?;
         text.parse().map_err(|bad| match bad {
-            BadEndpoint::NoDestination => {
+            ParseEndpointError::NoDestination => {
                 format!("\"{text}\" cannot be dialled; use the LNS's unicast address and a port above 0")
             }
-            BadEndpoint::Syntax => format!(
+            ParseEndpointError::Syntax => format!(
                 "must be an address or a DNS name, such as \"192.0.2.7\" or \"lns.example.net:1701\", not \
                  \"{text}\""
             ),
@@ -128,14 +129,14 @@ pub(crate) fn warnings(config: &Config) -> impl Iterator<Item = String> {
     let reserved = config
         .forwards
         .iter()
-        .filter(|forward| is_of_radius(&forward.name));
-    reserved.map(|forward| format!("[[forward]] name \"{}\" {OF_RADIUS}", forward.name))
+        .filter(|forward| is_radius_tunnel_name(&forward.name));
+    reserved.map(|forward| format!("[[forward]] name \"{}\" {RESERVED_NAME_MESSAGE}", forward.name))
 }
 
 impl Config {
     /// Whether a RADIUS server requested the tunnel with this name.
     pub fn is_ordered_by_radius(tunnel_name: &str) -> bool {
-        is_of_radius(tunnel_name)
+        is_radius_tunnel_name(tunnel_name)
     }
 
     /// Whether any session of this `[[lac]]` can be switched to another LNS.
@@ -179,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_goes_where_its_lac_or_its_realm_says() {
+    fn forward_section_is_selected_by_lac_or_realm() {
         let config = parse(
             "[[lac]]\nname = \"a\"\nhost_name = \"a\"\n[[lac]]\nname = \"b\"\nhost_name = \"b\"\n\
              [[forward]]\nname = \"realm\"\nrealms = [\"Shop.example\"]\nendpoints = [\"192.0.2.7\"]\n\
@@ -209,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_name_their_key() {
+    fn invalid_forward_sections_are_reported() {
         let mistakes = |keys: &str| {
             parse(&format!("[[forward]]\nname = \"x\"\n{keys}"))
                 .map(|_| ())

@@ -55,7 +55,7 @@ mod tests {
     use crate::test_config;
 
     #[test]
-    fn off_unless_configured_and_then_for_this_host_alone() {
+    fn http_is_off_by_default_and_listen_defaults_to_loopback() {
         assert_eq!(test_config::with("").http, None);
         let expected = HttpConfig {
             listen: vec![([127, 0, 0, 1], 9701).into()],

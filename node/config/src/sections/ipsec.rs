@@ -62,7 +62,7 @@ impl Config {
         };
         let last = self.lacs.iter().rposition(|lac| lac.ipsec != LacIpsec::Off);
         let relevant = &self.lacs[..last.map_or(0, |last| last + 1)];
-        let deciding = relevant.iter().filter(|lac| self.decides_by_peer(lac));
+        let deciding = relevant.iter().filter(|lac| self.is_enforced_by_source(lac));
         Rules {
             addresses: self.ipsec.addresses.clone(),
             peers: deciding.flat_map(with_mode).collect(),
@@ -103,7 +103,7 @@ impl Config {
 
     /// Whether the profile's IPsec mode is enforced by the LAC's source address. If `[ipsec] addresses` is
     /// set, `"required"` is enforced by the destination address instead.
-    fn decides_by_peer(&self, lac: &LacConfig) -> bool {
+    fn is_enforced_by_source(&self, lac: &LacConfig) -> bool {
         lac.ipsec != LacIpsec::Required || self.ipsec.addresses.is_empty()
     }
 }
@@ -120,7 +120,7 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
             LacIpsec::Required if config.cluster.is_some() && config.ipsec.addresses.is_empty() => {
                 mistake("needs [ipsec] addresses in a cluster, because only one node can hold a client's SA")
             }
-            _ if lac.allowed && config.decides_by_peer(lac) && is_overruled(lac, &rules) => mistake(
+            _ if lac.allowed && config.is_enforced_by_source(lac) && is_overruled(lac, &rules) => mistake(
                 "differs from that of an earlier [[lac]] that covers the same addresses, and the first one \
                  decides for all host names; give the profiles different addresses, or set [ipsec] addresses",
             ),

@@ -115,7 +115,7 @@ pub fn check(config: &Config, reader: &Reader) {
         ] {
             for (position, prefix) in prefixes.iter().enumerate() {
                 let key = format!("pool[{index}].{key}[{position}]");
-                for text in faults(&own, *prefix, length) {
+                for text in pool_prefix_errors(&own, *prefix, length) {
                     reader.mistake(&key, text);
                 }
                 if let Some((other, name)) = earlier.overlapping(*prefix).next() {
@@ -136,7 +136,7 @@ fn own_addresses(config: &Config) -> BTreeSet<IpAddr> {
 }
 
 /// Returns the errors of one pool prefix, apart from overlaps with other prefixes.
-fn faults(own: &BTreeSet<IpAddr>, prefix: Ipv6Net, length: u8) -> Vec<String> {
+fn pool_prefix_errors(own: &BTreeSet<IpAddr>, prefix: Ipv6Net, length: u8) -> Vec<String> {
     let mut faults = Vec::new();
     if prefix.prefix_len() < SHORTEST_PREFIX {
         faults.push(format!(
@@ -173,8 +173,8 @@ fn users(config: &Config, own: &BTreeSet<IpAddr>, reader: &Reader) {
         ] {
             let Some(prefix) = prefix else { continue };
             let key = format!("user[{index}].{key}");
-            let unfit = unfit_beside(own, prefix, ipv6.link_prefix == Some(prefix));
-            if let Some(text) = unfit.or_else(|| unfit_for_pools(&pools, prefix)) {
+            let unfit = length_or_address_error(own, prefix, ipv6.link_prefix == Some(prefix));
+            if let Some(text) = unfit.or_else(|| pool_overlap_error(&pools, prefix)) {
                 reader.mistake(&key, text);
             }
             // A user's link prefix may lie inside the same user's delegated prefix.
@@ -192,11 +192,11 @@ fn users(config: &Config, own: &BTreeSet<IpAddr>, reader: &Reader) {
 
 /// Returns an error if `prefix` cannot be a user's link prefix (with `link`) or delegated prefix. It applies
 /// to prefixes from both RADIUS and the configuration.
-pub fn unfit(config: &Config, prefix: Ipv6Net, link: bool) -> Option<String> {
-    unfit_beside(&own_addresses(config), prefix, link)
+pub fn user_prefix_error(config: &Config, prefix: Ipv6Net, link: bool) -> Option<String> {
+    length_or_address_error(&own_addresses(config), prefix, link)
 }
 
-fn unfit_beside(own: &BTreeSet<IpAddr>, prefix: Ipv6Net, link: bool) -> Option<String> {
+fn length_or_address_error(own: &BTreeSet<IpAddr>, prefix: Ipv6Net, link: bool) -> Option<String> {
     let length = prefix.prefix_len();
     if link && length != LINK_LENGTH {
         return Some(format!("{prefix} must be a /{LINK_LENGTH}"));
@@ -210,7 +210,7 @@ fn unfit_beside(own: &BTreeSet<IpAddr>, prefix: Ipv6Net, link: bool) -> Option<S
 }
 
 /// Returns an error unless a user's prefix is outside all pools, or is exactly one that a pool could assign.
-fn unfit_for_pools(pools: &NetIndex<u8>, prefix: Ipv6Net) -> Option<String> {
+fn pool_overlap_error(pools: &NetIndex<u8>, prefix: Ipv6Net) -> Option<String> {
     // Pools do not overlap, so a prefix that lies inside one touches no other.
     let (pool, length) = pools.overlapping(prefix).next()?;
     let is_whole = pool.contains(&IpNet::V6(prefix)) && prefix.prefix_len() == *length;
@@ -243,19 +243,19 @@ mod tests {
         })
     }
 
-    const BOTH: &str = "[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/24\"]\nlink_prefixes = [\"2001:db8:100::/48\"]\n\
+    const DUAL_STACK_POOL: &str = "[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/24\"]\nlink_prefixes = [\"2001:db8:100::/48\"]\n\
                         delegated_prefixes = [\"2001:db8:200::/40\"]";
 
     #[test]
-    fn a_pool_of_both_of_ipv4_alone_and_of_ipv6_alone() {
-        let config = parse(BOTH, "").expect("right");
+    fn dual_stack_ipv4_only_and_ipv6_only_pools_are_valid() {
+        let config = parse(DUAL_STACK_POOL, "").expect("right");
         let ipv6 = &config.pools[0].ipv6;
         assert_eq!((ipv6.link.len(), ipv6.delegated_length), (1, 56));
         assert_eq!(
             config.prefix_units().map(|(_, unit)| unit).collect::<Vec<_>>(),
             [64, 56]
         );
-        let six = BOTH.replace("prefixes = [\"100.64.0.0/24\"]\n", "");
+        let six = DUAL_STACK_POOL.replace("prefixes = [\"100.64.0.0/24\"]\n", "");
         let config = parse(&six, "").expect("right");
         assert!(config.gateway().is_unspecified() && config.ipv4_pools().next().is_none());
         let four = "[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/24\"]";
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_of_pools() {
+    fn invalid_pool_prefixes_are_reported() {
         let pool = |keys: &str| {
             parse(&format!("[[pool]]\nname = \"p\"\n{keys}"), "")
                 .expect_err("a mistake")
@@ -295,17 +295,17 @@ mod tests {
     }
 
     #[test]
-    fn a_user_may_have_prefixes_of_his_own() {
+    fn user_can_have_fixed_ipv6_prefixes() {
         let user = "ipv4 = false\nlink_prefix = \"2001:db8:100:7::/64\"\ndelegated_prefix = \"2001:db8:f000::/48\"\n\
                     interface_id = \"::a:0:0:7\"";
-        let config = parse(BOTH, user).expect("right");
+        let config = parse(DUAL_STACK_POOL, user).expect("right");
         let ipv6 = &config.users[0].ipv6;
         assert_eq!(ipv6.interface_id, Some([0, 0xa, 0, 0, 0, 0, 0, 7]));
         assert!(!config.users[0].ipv4 && ipv6.link_prefix.is_some());
     }
 
     #[test]
-    fn mistakes_of_users() {
+    fn invalid_user_prefixes_are_reported() {
         for (user, said) in [
             ("link_prefix = \"2001:db8:f::/60\"", "must be a /64"),
             (
@@ -329,10 +329,10 @@ mod tests {
                 "overlaps a prefix of the user",
             ),
         ] {
-            let text = parse(BOTH, user).expect_err("a mistake").join("\n");
+            let text = parse(DUAL_STACK_POOL, user).expect_err("a mistake").join("\n");
             assert!(text.contains(said), "{user}: {text}");
         }
         let one_number = "link_prefix = \"2001:db8:f::/64\"\ndelegated_prefix = \"2001:db8:f::/56\"";
-        parse(BOTH, one_number).expect("a part of his own is his");
+        parse(DUAL_STACK_POOL, one_number).expect("a part of his own is his");
     }
 }

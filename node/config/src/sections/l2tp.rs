@@ -94,7 +94,8 @@ section! {
         /// In L2TPv3, the secret that `secret` replaces. Holdfast signs with both and accepts either, so that
         /// [tunnels stay up](l2tpv3.md#change-a-secret).
         previous_secret: Option<Secret> = secret("previous_secret_file", "carrier", "previous tunnel secret").example("old").optional("none"),
-        /// In L2TPv3, the length of the cookie that these LACs must send in the data messages of new sessions: 0, 4 or 8 bytes.
+        /// In L2TPv3, the length of the cookie that these LACs must send in the data messages of new
+        /// sessions: 0, 4 or 8 bytes.
         cookie: Option<CookieLength> = value().example("8").optional("as long as the LAC's own cookie"),
         /// Whether these LACs must use [IPsec](ipsec.md): `"required"` for transport mode, `"routed"` for tunnel
         /// mode behind an interface. A change blocks their existing tunnels.
@@ -127,8 +128,8 @@ section! {
             delegated: Option<String> = value().named("delegated_pool").example("business")
                 .optional("as in `[login]`"),
         }),
-        /// The time between the LCP echoes that [measure the lines](line-quality.md) of these LACs. Overrides `[quality]
-        /// probe_interval`.
+        /// The time between the LCP echoes that [measure the lines](line-quality.md) of these LACs. Overrides
+        /// `[quality] probe_interval`.
         probe_interval: Option<Duration> = duration(Duration::ZERO..=PROBE_INTERVAL_MAX).example("5s").optional("as in `[quality]`"),
         /// Maximum number of concurrent tunnels of this profile.
         max_tunnels: Option<usize> = number(1..=65_535).optional("none"),
@@ -143,11 +144,11 @@ section! {
 impl LacConfig {
     /// Whether the profile matches a LAC with this host name and address.
     pub fn matches(&self, host_name: &[u8], address: IpAddr) -> bool {
-        self.is_at(address) && self.host_name.matches(host_name)
+        self.matches_address(address) && self.host_name.matches(host_name)
     }
 
     /// Whether the profile's `addresses` match this source address.
-    pub fn is_at(&self, address: IpAddr) -> bool {
+    pub fn matches_address(&self, address: IpAddr) -> bool {
         let address = address.to_canonical();
         self.addresses.is_empty() || self.addresses.iter().any(|net| net.contains(&address))
     }

@@ -48,9 +48,9 @@ section! {
         /// The IPv4 and IPv6 blocks from which RADIUS or a `[[user]]` assigns [fixed addresses, prefixes and
         /// routes](fixed-addresses.md). Each block is routed and announced whole, instead of one route per network.
         fixed_blocks: Vec<IpNet> = list().example("198.18.0.0/16, 2001:db8:8000::/33").default(""),
-        /// Which [netmasks](fixed-addresses.md#netmasks) from RADIUS (Framed-IP-Netmask) route their network to the
-        /// subscriber. `narrow` means /28 to /31. Without this key, a wider network is routed until two users are online
-        /// in it, and causes a warning. Framed-Route is not affected.
+        /// Which [netmasks](fixed-addresses.md#netmasks) from RADIUS (Framed-IP-Netmask) route their network
+        /// to the subscriber. `narrow` means /28 to /31. Without this key, a wider network is routed until
+        /// two users are online in it, and causes a warning. Framed-Route is not affected.
         netmask_routes: Option<NetmaskRoutes> = value().optional("detected").since(13),
     }
 }
@@ -176,7 +176,7 @@ mod tests {
     use crate::test_config;
 
     #[test]
-    fn the_default_realm_counts_wherever_a_realm_does() {
+    fn default_realm_applies_to_all_realm_matching() {
         let with = |login: &str, selector: &str| {
             crate::test_config::with(&format!(
                 "[login]\ndefault_realm = 'Shop'\nduplicate = 'refuse'\nshared_users = ['ada@shop']\n{login}\n\

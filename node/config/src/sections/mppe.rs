@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn mppe_without_ms_chap_v2_is_a_mistake() {
+    fn mppe_without_ms_chap_v2_is_an_error() {
         let parse = |auth: &str, lac: &str, user: &str| {
             let text = format!(
                 "[ppp]\nauth = [\"{auth}\"]\n[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/24\"]\n\

@@ -40,17 +40,21 @@ section! {
         session_timeout: Duration = duration(Duration::ZERO..=YEAR).default("0s"),
         /// A session ends after this long without user traffic. `"0s"` means no limit.
         idle_timeout: Duration = duration(Duration::ZERO..=YEAR).default("0s"),
-        /// Also limits uploads to this percentage of the line's upstream speed, as the LAC reports it. Requires `rate_up`.
+        /// Also limits uploads to this percentage of the line's upstream speed, as the LAC reports it.
+        /// Requires `rate_up`.
         line_percent_up: u8 = number(1..=100).example("95").unset("the line's speed is not used", 0),
         /// Also limits downloads to this percentage of the line's downstream speed. Requires `rate_down`.
         line_percent_down: u8 = number(1..=100).example("95").unset("the line's speed is not used", 0),
-        /// How the line carries packets, which decides their overhead. `"auto"` means ATM if the LAC says so, and otherwise PTM.
+        /// How the line carries packets, which decides their overhead. `"auto"` means ATM if the LAC says so,
+        /// and otherwise PTM.
         line_type: LineType = value().default("auto"),
         /// Bytes that the line adds to each IP packet, without ATM's cell headers and PTM's 64/65 encoding.
         line_overhead: Option<u8> = number(0..=OVERHEAD_MAX).example("30").optional("as `line_type` implies"),
-        /// The sessions' share of a full `[[aggregate]]`, relative to other sessions. A reload applies it to existing sessions.
+        /// The sessions' share of a full `[[aggregate]]`, relative to other sessions. A reload applies it to
+        /// existing sessions.
         weight: u8 = number(1..=u8::MAX).default(1),
-        /// Whether traffic above the rate limit is queued or dropped. Policing needs far less CPU, but suits only lines that are much faster than the limit. A reload applies it to existing sessions.
+        /// Whether traffic above the rate limit is queued or dropped. Policing needs far less CPU, but suits
+        /// only lines that are much faster than the limit. A reload applies it to existing sessions.
         rate_mode: RateMode = value().default("shape"),
     }
 }
@@ -120,7 +124,7 @@ impl Scalar for Rate {
         let number: Option<u64> = digits.trim_end().parse().ok();
         let rate = number.and_then(|number| number.checked_mul(factor));
         match rate {
-            Some(rate) if is_rate(rate) => Ok(Self(rate)),
+            Some(rate) if is_valid_rate(rate) => Ok(Self(rate)),
             Some(rate) if (1..RATE_MIN).contains(&rate) => Err(format!(
                 "is {rate} bit/s, below the minimum of 1k; add a unit, as in \"512k\" or \"10M\""
             )),
@@ -137,7 +141,7 @@ impl Scalar for Rate {
 }
 
 /// Whether `bits` per second is within the supported range of rate limits.
-pub fn is_rate(bits: u64) -> bool {
+pub fn is_valid_rate(bits: u64) -> bool {
     (RATE_MIN..=RATE_MAX).contains(&bits)
 }
 

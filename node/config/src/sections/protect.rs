@@ -52,7 +52,10 @@ impl Config {
             let rule = format!("permit in icmp from any to {} icmptypes 8", pool.gateway);
             rule.parse().expect("a rule as the manual has them")
         });
-        let portals = self.filters.iter().flat_map(|filter| filter.to_portal());
+        let portals = self
+            .filters
+            .iter()
+            .flat_map(|filter| filter.portal_access_rules());
         gateways
             .chain(portals)
             .chain(self.protect.open.iter().cloned())
@@ -66,7 +69,7 @@ mod tests {
     use crate::test_config;
 
     #[test]
-    fn gateways_and_portals_are_open_without_a_word() {
+    fn gateways_and_portals_are_reachable_by_default() {
         let garden = "[[filter]]\nname = \"garden\"\nportal = \"http://192.0.2.80/\"\nrules = [\"permit both udp from any to 192.0.2.53 53\", \
                       \"permit both tcp from any to 192.0.2.80 80,443\", \"permit in icmp from any to any\"]\n\
                       [[filter]]\nname = \"other\"\nrules = [\"permit in tcp from any to 192.0.2.9 22\"]\n\
@@ -85,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn what_opens_nothing_is_a_mistake() {
+    fn open_accepts_only_inbound_permit_rules() {
         for rule in [
             "deny in ip from any to 10.99.0.7",
             "permit out ip from 10.99.0.7 to any",

@@ -393,7 +393,7 @@ fn peer(config: &Config, wire: &PseudowireConfig, mistake: impl Fn(&str, String)
             Some(lac) if !lac.versions.contains(&Version::V3) => {
                 mistake("lac", format!("add 3 to versions in the [[lac]] \"{name}\""))
             }
-            Some(lac) if wire.peer.is_some_and(|peer| !lac.is_at(peer)) => mistake(
+            Some(lac) if wire.peer.is_some_and(|peer| !lac.matches_address(peer)) => mistake(
                 "peer",
                 format!("is not among the addresses of the [[lac]] \"{name}\""),
             ),

@@ -34,7 +34,7 @@ default_from_keys!(QualityConfig);
 
 /// Disables probes if LCP echoes are off, and disables storage if the call history is off. Keys that are set
 /// explicitly are kept.
-pub(crate) fn follow_other_sections(
+pub(crate) fn apply_dependent_defaults(
     quality: &mut QualityConfig,
     s: &Section<'_>,
     has_echoes: bool,
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_operator_has_turned_off_stays_off_unless_it_is_asked_for() {
+    fn quality_defaults_to_off_without_echoes_and_history() {
         let off = "[ppp]\necho_interval = '0s'\n[history]\ndays = 0\n";
         let of = |text: &str| {
             parse(text).map(|it| {

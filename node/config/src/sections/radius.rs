@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn who_judges_whom() {
+    fn server_group_is_chosen_by_realm_then_lac_then_default() {
         let config = parse(&format!("{BASE}{SERVERS}[aaa]\nradius = [\"default\"]\n")).expect("no mistake");
         let groups = |profile: &str, name: &str| config.radius_groups(profile, name.as_bytes()).to_vec();
         assert_eq!(groups("b", "bob"), ["default"]);
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn without_servers_the_users_of_the_file_are_all_there_is() {
+    fn only_local_users_apply_without_radius_servers() {
         let text = BASE.replace("radius = [\"of-lac\"]\n", "");
         let config = parse(&text).expect("no mistake");
         assert_eq!(config.aaa.local, LocalUse::Only);
@@ -369,13 +369,13 @@ mod tests {
     }
 
     #[test]
-    fn all_groups_in_the_order_of_the_file() {
+    fn default_is_all_server_groups_in_file_order() {
         let config = parse(&format!("{BASE}{SERVERS}")).expect("no mistake");
         assert_eq!(config.aaa.radius, ["default", "of-lac", "of-realm"]);
     }
 
     #[test]
-    fn mistakes_are_named() {
+    fn invalid_radius_settings_are_reported() {
         let text = format!(
             "{BASE}[aaa]\nlocal = \"sometimes\"\nradius = [\"nobody\"]\npatience = \"1s\"\n\
              [[radius]]\naddress = \"radius.example\"\nsecret = \"\"\nstatus_server = \"2s\"\nca = \"/ca\"\ntries = 0\n\

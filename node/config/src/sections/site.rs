@@ -13,7 +13,7 @@ use crate::keys::{duration, list, name, secret, section, value};
 use crate::load::read::{Reader, Section};
 use crate::model::Config;
 use crate::values::duration::{MINUTE, SECOND};
-use crate::values::networks::{Own, ROUTES_MAX};
+use crate::values::networks::{InfrastructureAddresses, ROUTES_MAX};
 use crate::{Digest, Mppe, PeerIpsec, Secret, SiteTransport, Version};
 
 /// The maximum number of sites. Each site is polled several times per second.
@@ -31,8 +31,8 @@ section! {
             .unset("required unless `lac` is set", Vec::new()),
         /// Reach the site by an [outgoing call](sites.md#call-a-site) to this number.
         call_number: Option<String> = name::<64>().example("030123456").optional("none"),
-        /// Place the outgoing call through a tunnel that a LAC of this `[[lac]]` has opened, instead of opening a tunnel to
-        /// `endpoints`.
+        /// Place the outgoing call through a tunnel that a LAC of this `[[lac]]` has opened, instead of
+        /// opening a tunnel to `endpoints`.
         lac: Option<String> = name::<64>().example("far").optional("none"),
         /// The tunnel secret shared with the remote site. Both ends authenticate each other with it.
         secret: Option<Secret> = secret("secret_file", "berlin", "tunnel secret")
@@ -75,7 +75,8 @@ section! {
         cookie: CookieLength = value().default(0),
         /// In L2TPv3, whether to ask for the default sublayer with sequence numbers.
         sequencing: bool = value().default(false),
-        /// In L2TPv3, the name of the circuit. A decimal number is sent as 4 bytes, as Cisco expects, and anything else as text.
+        /// In L2TPv3, the name of the circuit. A decimal number is sent as 4 bytes, as Cisco expects, and
+        /// anything else as text.
         remote_end_id: Option<String> = name::<253>().example("1234").optional("`user`"),
         /// Whether the site-to-site tunnel carries IPv4.
         ipv4: bool = value().default(true),
@@ -137,7 +138,7 @@ fn lac_rules(config: &SiteConfig, s: &Section<'_>) {
 }
 
 /// Reports conflicts between sites and other sections, invalid routes, and exceeded limits.
-pub(crate) fn check(config: &Config, own: &Own, reader: &Reader) {
+pub(crate) fn check(config: &Config, own: &InfrastructureAddresses, reader: &Reader) {
     if config.sites.len() > SITES_MAX {
         reader.mistake(
             "site",
@@ -156,8 +157,8 @@ pub(crate) fn check(config: &Config, own: &Own, reader: &Reader) {
                 format!("\"{}\" is already used by a [[forward]]", site.name),
             );
         }
-        if super::forward::is_of_radius(&site.name) {
-            mistake("name", super::forward::OF_RADIUS.to_owned());
+        if super::forward::is_radius_tunnel_name(&site.name) {
+            mistake("name", super::forward::RESERVED_NAME_MESSAGE.to_owned());
         }
         let addresses = || site.endpoints.iter().filter_map(Endpoint::address);
         if let Some(own) = addresses().find(|end| listen.contains(end)) {
@@ -234,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_name_their_key() {
+    fn invalid_site_settings_are_reported() {
         let end = "endpoints = [\"192.0.2.8\"]\n";
         for (keys, said) in [
             ("name = \"a\"\n".to_owned(), "from 1 to 16 addresses"),

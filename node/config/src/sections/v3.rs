@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use holdfast_lns::fnv1a;
-use holdfast_lns::rows::v3::{CookieLength, Dialling};
+use holdfast_lns::rows::v3::{CookieLength, DialSettings};
 use holdfast_protocol::v3::{self, Algorithm, Offer};
 
 use crate::keys::{Kind, choices};
@@ -86,8 +86,8 @@ impl Digest {
 
 impl SiteConfig {
     /// Returns the L2TPv3 options for dialling the site, or `None` if it uses only L2TPv2.
-    pub fn v3(&self) -> Option<Dialling> {
-        self.versions.contains(&Version::V3).then(|| Dialling {
+    pub fn v3(&self) -> Option<DialSettings> {
+        self.versions.contains(&Version::V3).then(|| DialSettings {
             offer: Offer {
                 digest: Digest::algorithm(self.digest, self.secret.is_some()),
                 fallback: self.versions.contains(&Version::V2),

@@ -6,7 +6,7 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use super::http::{TlsFiles, both_or_none, show_files};
-use crate::check::{once_each, unique};
+use crate::check::{check_unique_addresses, check_unique_names};
 use crate::keys::{
     choices, combined, default_from_keys, duration, list_of, name, number, secret, section, value,
 };
@@ -169,7 +169,7 @@ pub(crate) fn account_rules(account: &mut AccountConfig, s: &Section<'_>) {
 }
 
 pub(crate) fn check(config: &Config, reader: &Reader) {
-    unique(
+    check_unique_names(
         "account",
         config.accounts.iter().map(|account| account.name.as_str()),
         reader,
@@ -191,7 +191,7 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
         }
     }
     let Some(web) = &config.web else { return };
-    once_each("web.listen", &web.listen, reader);
+    check_unique_addresses("web.listen", &web.listen, reader);
     let http = config.http.iter().flat_map(|http| &http.listen);
     for (index, address) in web.listen.iter().enumerate() {
         let key = format!("web.listen[{index}]");
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn the_server_is_off_unless_configured_and_needs_tls_away_from_loopback() {
+    fn web_is_off_by_default_and_needs_tls_except_on_loopback() {
         assert_eq!(test_config::with("").web, None);
         let web = test_config::with("[web]\n").web.unwrap();
         assert_eq!(web.url(web.listen[0]), "http://127.0.0.1:9702");
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn an_account_needs_a_valid_hash_of_its_own() {
+    fn account_needs_a_valid_and_unique_hash() {
         let digest = "0".repeat(64);
         let wrong = [
             (account("a", ""), "password_hash: is missing"),

@@ -4,11 +4,11 @@ use holdfast_lns::subscriber_profile::Route;
 use ipnet::IpNet;
 
 use crate::load::read::{Raw, Reader, Scalar};
-use crate::values::networks::{Own, ROUTES_MAX, nobodys};
+use crate::values::networks::{InfrastructureAddresses, ROUTES_MAX, overlapping_reserved_range};
 use crate::{Config, UserConfig};
 
 /// The metric of a route that does not specify one (RFC 2865 §5.22).
-const METRIC: u32 = 1;
+const DEFAULT_METRIC: u32 = 1;
 
 /// `"192.0.2.0/28"`, or with a metric `"192.0.2.0/28 5"`.
 impl Scalar for Route {
@@ -22,7 +22,10 @@ impl Scalar for Route {
             .next()
             .and_then(|word| word.parse().ok())
             .ok_or_else(wrong)?;
-        let metric = words.next().map_or(Ok(METRIC), str::parse).map_err(|_| wrong())?;
+        let metric = words
+            .next()
+            .map_or(Ok(DEFAULT_METRIC), str::parse)
+            .map_err(|_| wrong())?;
         if words.next().is_some() {
             return Err(wrong());
         }
@@ -39,14 +42,14 @@ impl Scalar for Route {
 /// Reports pools that contain an address of the node itself or a reserved address.
 pub fn check_pools(config: &Config, reader: &Reader) {
     // Gateways lie within the pools; they are left out when addresses are picked.
-    let own = Own::but_gateways(config);
+    let own = InfrastructureAddresses::but_gateways(config);
     for (index, pool) in config.pools.iter().enumerate() {
         for (position, prefix) in pool.prefixes.iter().enumerate() {
             let key = format!("pool[{index}].prefixes[{position}]");
             let net = IpNet::V4(*prefix);
             if let Some((address, what)) = own.within(&net) {
                 reader.mistake(&key, format!("{prefix} contains {address}, {what}"));
-            } else if let Some(name) = nobodys(&net) {
+            } else if let Some(name) = overlapping_reserved_range(&net) {
                 reader.mistake(
                     &key,
                     format!("{prefix} cannot be used for subscribers: it overlaps {name}"),
@@ -64,7 +67,7 @@ pub fn check_pools(config: &Config, reader: &Reader) {
 
 /// Reports blocks whose route would capture traffic that is not for subscribers.
 pub fn check_blocks(config: &Config, reader: &Reader) {
-    let own = Own::but_gateways(config);
+    let own = InfrastructureAddresses::but_gateways(config);
     for (index, block) in config.login.fixed_blocks.iter().enumerate() {
         if let Some(why) = own.forbids(block) {
             let text = format!("{block} cannot be routed to subscribers: {why}; list smaller blocks instead");
@@ -75,7 +78,7 @@ pub fn check_blocks(config: &Config, reader: &Reader) {
 
 /// Reports a user's address or routes that overlap the node's own or reserved addresses, and duplicate or
 /// excess routes.
-pub fn check_user(own: &Own, index: usize, user: &UserConfig, reader: &Reader) {
+pub fn check_user(own: &InfrastructureAddresses, index: usize, user: &UserConfig, reader: &Reader) {
     if let Some(address) = user.address
         && let Some(why) = own.forbids(&IpNet::from(std::net::IpAddr::V4(address)))
     {
@@ -133,7 +136,7 @@ mod tests {
             routes,
             [
                 ("192.0.2.0/28".to_owned(), 5),
-                ("2001:db8::/48".to_owned(), METRIC)
+                ("2001:db8::/48".to_owned(), DEFAULT_METRIC)
             ]
         );
         assert!(!config.pools[0].drain);
@@ -167,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_route_is_refused() {
+    fn invalid_routes_are_rejected() {
         for (route, text) in [
             (
                 "192.0.2.1/28",
@@ -190,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn no_pool_holds_an_address_of_ours() {
+    fn pool_must_not_contain_own_or_reserved_addresses() {
         let error = parse(&with(
             "[node]\nlisten = [\"100.64.0.9:1701\"]\n[anycast]\naddresses = [\"100.64.0.9\"]\nneighbours = [\"100.64.0.8\"]\n",
         ))

@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_ways() {
+    fn durations_round_trip() {
         for (text, milliseconds) in [
             ("500ms", 500),
             ("60ms", 60),
@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes() {
+    fn invalid_durations_are_rejected() {
         for text in [
             "",
             "60",

@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_and_names() {
+    fn parses_ip_addresses_and_dns_names_with_ports() {
         let parse = |text: &str| text.parse::<MemberAddress>().map(|address| address.to_string());
         for text in [
             "10.0.0.1:1710",

@@ -25,10 +25,10 @@ pub const ROUTES_MAX: usize = 64;
 /// The cluster-wide limit on fixed networks outside the pools and blocks. It allows an address, two prefixes
 /// and a route for every session. Each is a route in every node's kernel and in the routers. At the limit, a
 /// login that needs another is rejected.
-pub const OUTSIDE_MAX: usize = 4 * holdfast_cluster::limits::SESSIONS_MAX;
+pub const NON_POOL_NETWORKS_MAX: usize = 4 * holdfast_cluster::limits::SESSIONS_MAX;
 
 /// The special-purpose ranges that no internet host may use (RFC 6890), each with its description.
-const NOBODYS: [(&str, &str); 10] = [
+const RESERVED_RANGES: [(&str, &str); 10] = [
     ("0.0.0.0/8", "the reserved range 0.0.0.0/8"),
     ("127.0.0.0/8", "the loopback range"),
     ("169.254.0.0/16", "the link-local range"),
@@ -48,11 +48,11 @@ const CANDIDATES_MAX: usize = 64;
 /// The addresses of this node, the other members and the routers. Each has its insertion order and a
 /// description for error messages.
 #[derive(Clone, Debug, Default)]
-pub struct Own(BTreeMap<IpAddr, (usize, String)>);
+pub struct InfrastructureAddresses(BTreeMap<IpAddr, (usize, String)>);
 
 /// Why an address or route from RADIUS or the configuration cannot be assigned to a subscriber.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Misfit {
+pub enum AssignmentError {
     /// An address, prefix or route is not allowed.
     #[error("cannot assign {net} to the subscriber: {why}")]
     Network {
@@ -64,14 +64,14 @@ pub enum Misfit {
     /// The subscriber has more than [`ROUTES_MAX`] routes.
     #[error("the subscriber has {0} routes; the limit is {ROUTES_MAX}")]
     Routes(usize),
-    /// [`OUTSIDE_MAX`] is reached.
+    /// [`NON_POOL_NETWORKS_MAX`] is reached.
     #[error(
-        "{OUTSIDE_MAX} fixed networks are routed one by one, which is the limit; list their blocks in [login] fixed_blocks"
+        "{NON_POOL_NETWORKS_MAX} fixed networks are routed one by one, which is the limit; list their blocks in [login] fixed_blocks"
     )]
     Outside,
 }
 
-impl Own {
+impl InfrastructureAddresses {
     /// Collects the addresses from the configuration, including the pools' gateways.
     pub fn of(config: &Config) -> Self {
         let mut own = Self::but_gateways(config);
@@ -141,21 +141,21 @@ impl Own {
                 false => format!("it contains {address}, {what}"),
             });
         }
-        nobodys(net).map(|name| format!("it overlaps {name}"))
+        overlapping_reserved_range(net).map(|name| format!("it overlaps {name}"))
     }
 }
 
 /// Returns the description of a reserved range that `net` overlaps, if any.
-pub fn nobodys(net: &IpNet) -> Option<&'static str> {
-    static PARSED: LazyLock<Vec<IpNet>> = LazyLock::new(|| nobodys_all().collect());
+pub fn overlapping_reserved_range(net: &IpNet) -> Option<&'static str> {
+    static PARSED: LazyLock<Vec<IpNet>> = LazyLock::new(|| reserved_ranges().collect());
     let overlaps = |other: &IpNet| other.contains(net) || net.contains(other);
-    PARSED.iter().position(overlaps).map(|at| NOBODYS[at].1)
+    PARSED.iter().position(overlaps).map(|at| RESERVED_RANGES[at].1)
 }
 
 /// Returns all reserved ranges.
-pub fn nobodys_all() -> impl Iterator<Item = IpNet> {
+pub fn reserved_ranges() -> impl Iterator<Item = IpNet> {
     let parse = |net: &str| net.parse().expect("the table of them is well formed");
-    NOBODYS.iter().map(move |(net, _)| parse(net))
+    RESERVED_RANGES.iter().map(move |(net, _)| parse(net))
 }
 
 /// Checks a subscriber's fixed addresses and routes against the infrastructure addresses and the reserved
@@ -163,13 +163,13 @@ pub fn nobodys_all() -> impl Iterator<Item = IpNet> {
 ///
 /// # Errors
 /// The profile has too many routes, or one of its networks is not allowed.
-pub fn check(profile: &Profile, own: &Own) -> Result<(), Misfit> {
+pub fn check(profile: &Profile, own: &InfrastructureAddresses) -> Result<(), AssignmentError> {
     if profile.routes.len() > ROUTES_MAX {
-        return Err(Misfit::Routes(profile.routes.len()));
+        return Err(AssignmentError::Routes(profile.routes.len()));
     }
     fixed(profile).try_for_each(|net| {
         own.forbids(&net)
-            .map_or(Ok(()), |why| Err(Misfit::Network { net, why }))
+            .map_or(Ok(()), |why| Err(AssignmentError::Network { net, why }))
     })
 }
 
@@ -191,7 +191,7 @@ pub fn fixed(profile: &Profile) -> impl Iterator<Item = IpNet> {
 /// Returns the route for a subscriber's Framed-IP-Netmask. There is none if the network overlaps a pool, or
 /// contains a fixed block or an infrastructure address, because all subscribers share such a network.
 /// `[login] netmask_routes` may exclude further networks.
-pub fn route_of_netmask(config: &Config, own: &Own, network: Ipv4Net) -> Option<Route> {
+pub fn route_of_netmask(config: &Config, own: &InfrastructureAddresses, network: Ipv4Net) -> Option<Route> {
     let net = IpNet::V4(network);
     let overlaps = |pool: &IpNet| pool.contains(&net) || net.contains(pool);
     let is_shared = config.networks().iter().any(overlaps)
@@ -212,8 +212,8 @@ fn is_host(net: &IpNet) -> bool {
 mod tests {
     use super::*;
 
-    fn own() -> Own {
-        Own::default()
+    fn own() -> InfrastructureAddresses {
+        InfrastructureAddresses::default()
             .and([192, 0, 2, 1].into(), "the anycast address")
             .and("2001:db8::1".parse().expect("an address"), "the anycast address")
     }
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_gets_what_is_ours_or_nobodys() {
+    fn routes_covering_own_or_reserved_addresses_are_rejected() {
         for (net, why) in [
             ("192.0.2.0/24", "it contains 192.0.2.1, the anycast address"),
             ("192.0.2.1/32", "it is the anycast address"),
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_and_prefixes_are_looked_at_too() {
+    fn fixed_addresses_prefixes_and_route_count_are_checked() {
         let address = Profile {
             ipv4: Some(Assignment::Fixed([192, 0, 2, 1].into())),
             ..Profile::default()
@@ -273,11 +273,11 @@ mod tests {
             routes,
             ..Profile::default()
         };
-        assert_eq!(check(&many, &own()), Err(Misfit::Routes(ROUTES_MAX + 1)));
+        assert_eq!(check(&many, &own()), Err(AssignmentError::Routes(ROUTES_MAX + 1)));
     }
 
     #[test]
-    fn the_netmask_of_a_pool_is_no_route() {
+    fn netmask_of_a_shared_network_creates_no_route() {
         let text = "[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/16\"]\n[[lac]]\nname = \"a\"\nhost_name = \"a*\"\n";
         let mut config = Config::parse(std::path::Path::new("h.toml"), text, []).expect("no mistake");
         config.login.fixed_blocks = vec!["198.51.100.0/24".parse().expect("a network")];
@@ -291,8 +291,8 @@ mod tests {
     }
 
     #[test]
-    fn the_table_of_what_is_nobodys_parses() {
-        for (net, _) in NOBODYS {
+    fn reserved_ranges_are_valid_prefixes() {
+        for (net, _) in RESERVED_RANGES {
             assert!(net.parse::<IpNet>().is_ok(), "{net}");
         }
     }

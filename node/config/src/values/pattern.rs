@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn globs() {
+    fn wildcards_match_whole_names_ignoring_case() {
         let cases: &[(&str, &str, bool)] = &[
             ("*", "", true),
             ("*", "anything", true),
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hostile_name_costs_at_most_the_product() {
+    fn hostile_name_causes_no_exponential_backtracking() {
         let pattern = Pattern::new("*a".repeat(64) + "b");
         assert!(!pattern.matches(&vec![b'a'; 4096]));
     }

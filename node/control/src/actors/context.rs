@@ -5,28 +5,28 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_io::clock;
-use holdfast_runtime::radius_sockets::Radius;
-use holdfast_runtime::table::Common;
+use holdfast_runtime::radius_sockets::RadiusHandle;
+use holdfast_runtime::table::RuntimeHandles;
 use holdfast_telemetry::dates::{self, Zone};
 
-use crate::engine::{Clock, SharedState};
+use crate::engine::{Clock, ControlPlaneState};
 
 /// The handles to all parts of a running node: the runtime, the engines' state and the RADIUS client.
-/// Dereferences to [`Common`].
+/// Dereferences to [`RuntimeHandles`].
 #[derive(Debug)]
-pub struct Shared {
+pub struct NodeHandles {
     /// The configuration, the session table, the packet threads and the other members.
-    pub common: Common,
+    pub common: RuntimeHandles,
     /// The state that the engines share.
-    pub engine: Arc<SharedState>,
+    pub engine: Arc<ControlPlaneState>,
     /// The RADIUS client.
-    pub radius: Arc<Radius>,
+    pub radius: Arc<RadiusHandle>,
 }
 
-impl Deref for Shared {
-    type Target = Common;
+impl Deref for NodeHandles {
+    type Target = RuntimeHandles;
 
-    fn deref(&self) -> &Common {
+    fn deref(&self) -> &RuntimeHandles {
         &self.common
     }
 }

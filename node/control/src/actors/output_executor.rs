@@ -5,32 +5,33 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use actix::prelude::*;
-use holdfast_dataplane::routes::AssignedMap;
+use holdfast_dataplane::routes::TrustedKeyMap;
 use holdfast_io::resolver;
 use holdfast_protocol::{SessionIds, TunnelId};
 use holdfast_telemetry::metrics::Limit;
 
-use super::context::Shared;
+use super::context::NodeHandles;
 use super::session::SessionActor;
 use super::tunnel::TunnelActor;
-use crate::engine::{Mail, Output, SessionInput, ShardContext, handle_lookup, radius_token};
+use crate::engine::{ActorMessage, Output, SessionInput, ShardContext, handle_lookup, radius_token};
 
-/// The packet thread is woken at the latest after this many messages, so that it need not wait for the end of a long turn.
+/// The packet thread is woken at the latest after this many messages, so that it need not wait for the end of
+/// a long turn.
 const UNSENT_MAX: usize = 64;
 
 /// Executes engine outputs for all actors of one Arbiter.
 #[derive(Debug)]
-pub(super) struct Shell {
+pub(super) struct OutputExecutor {
     pub(super) context: Rc<ShardContext>,
-    node: Arc<Shared>,
-    tunnels: RefCell<AssignedMap<TunnelId, Addr<TunnelActor>>>,
-    sessions: RefCell<AssignedMap<SessionIds, Addr<SessionActor>>>,
+    node: Arc<NodeHandles>,
+    tunnels: RefCell<TrustedKeyMap<TunnelId, Addr<TunnelActor>>>,
+    sessions: RefCell<TrustedKeyMap<SessionIds, Addr<SessionActor>>>,
     /// Messages given to the packet thread since it was last woken.
     unsent: Cell<usize>,
 }
 
-impl Shell {
-    pub(super) fn new(node: Arc<Shared>, index: usize) -> Rc<Self> {
+impl OutputExecutor {
+    pub(super) fn new(node: Arc<NodeHandles>, index: usize) -> Rc<Self> {
         let seed = rand::random::<[u8; 16]>().into();
         Rc::new(Self {
             context: Rc::new(ShardContext::new(node.engine.clone(), index, seed)),
@@ -46,12 +47,12 @@ impl Shell {
     pub(super) fn run(self: &Rc<Self>, work: impl FnOnce(), own: impl FnMut(Output)) {
         // An actor that has panicked may have left outputs behind. Its timers must not be scheduled on this
         // actor.
-        self.carry_out(drop);
+        self.execute_outputs(drop);
         work();
-        self.carry_out(own);
+        self.execute_outputs(own);
     }
 
-    fn carry_out(self: &Rc<Self>, mut own: impl FnMut(Output)) {
+    fn execute_outputs(self: &Rc<Self>, mut own: impl FnMut(Output)) {
         let (node, index) = (&self.node, self.context.index);
         while let Some(output) = self.context.poll_output() {
             match output {
@@ -93,17 +94,19 @@ impl Shell {
                 Output::AskRadius(ask, taker) => node.radius.ask(*ask, taker),
                 Output::InspectRadius(ids, login) => {
                     let input = SessionInput::RadiusPending(login, node.radius.discarded(radius_token(ids)));
-                    self.deliver(Mail::Session(ids, input), false);
+                    self.deliver(ActorMessage::Session(ids, input), false);
                 }
                 Output::Resolve(host) => self.resolve(&host),
             }
         }
     }
 
-    fn deliver(&self, mail: Mail, may_drop: bool) {
+    fn deliver(&self, mail: ActorMessage, may_drop: bool) {
         let is_dropped = match mail {
-            Mail::Tunnel(id, input) => is_dropped(self.tunnels.borrow().get(&id), input, may_drop),
-            Mail::Session(ids, input) => is_dropped(self.sessions.borrow().get(&ids), input, may_drop),
+            ActorMessage::Tunnel(id, input) => send_or_drop(self.tunnels.borrow().get(&id), input, may_drop),
+            ActorMessage::Session(ids, input) => {
+                send_or_drop(self.sessions.borrow().get(&ids), input, may_drop)
+            }
         };
         if is_dropped {
             self.node.metrics.hit(Limit::Mailbox);
@@ -141,7 +144,7 @@ impl Shell {
 }
 
 /// Sends a message to an actor, if there is one. Returns whether the message was dropped because the mailbox is full.
-fn is_dropped<A, M>(actor: Option<&Addr<A>>, message: M, may_drop: bool) -> bool
+fn send_or_drop<A, M>(actor: Option<&Addr<A>>, message: M, may_drop: bool) -> bool
 where
     A: Actor<Context = Context<A>> + Handler<M>,
     M: Message<Result = ()> + Send + 'static,

@@ -5,24 +5,24 @@ use std::rc::Rc;
 use actix::prelude::*;
 use holdfast_protocol::SessionIds;
 
-use super::output_executor::Shell;
-use crate::engine::{Mail, Output, SessionEngine, SessionInput};
+use super::output_executor::OutputExecutor;
+use crate::engine::{ActorMessage, Output, SessionEngine, SessionInput};
 
 /// PPP control frames that may wait for one session. More are dropped, and the peer retransmits them.
-const MAILBOX: usize = 32;
+const MAILBOX_CAPACITY: usize = 32;
 
 /// The actor that runs one [`SessionEngine`].
 #[derive(Debug)]
 pub struct SessionActor {
     engine: SessionEngine,
-    shell: Rc<Shell>,
+    shell: Rc<OutputExecutor>,
 }
 
 impl SessionActor {
     /// Starts the actor under a supervisor, which keeps its address valid across restarts.
-    pub(super) fn start(shell: Rc<Shell>, id: SessionIds) -> Addr<Self> {
+    pub(super) fn start(shell: Rc<OutputExecutor>, id: SessionIds) -> Addr<Self> {
         Supervisor::start(move |ctx: &mut Context<Self>| {
-            ctx.set_mailbox_capacity(MAILBOX);
+            ctx.set_mailbox_capacity(MAILBOX_CAPACITY);
             let engine = SessionEngine::new(shell.context.clone(), id);
             Self { engine, shell }
         })
@@ -49,7 +49,7 @@ impl Handler<SessionInput> for SessionActor {
     fn handle(&mut self, input: SessionInput, ctx: &mut Self::Context) {
         let work = || self.engine.handle_input(input);
         self.shell.run(work, |own| match own {
-            Output::Later(delay, Mail::Session(_, input)) => _ = ctx.notify_later(input, delay),
+            Output::Later(delay, ActorMessage::Session(_, input)) => _ = ctx.notify_later(input, delay),
             Output::Restart => ctx.stop(),
             _ => unreachable!("a session schedules mail only for itself"),
         });

@@ -1,6 +1,7 @@
 //! The root actor of one Arbiter. It feeds the shard's engine from the inbox and from a timer.
 //!
-//! If it dies, the server starts another one on a new Arbiter. The inbox outlives it, and the shard's tunnels are restored from their rows.
+//! If it dies, the server starts another one on a new Arbiter. The inbox outlives it, and the shard's tunnels
+//! are restored from their rows.
 
 use std::pin::Pin;
 use std::rc::Rc;
@@ -8,12 +9,12 @@ use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll};
 
 use actix::prelude::*;
-use holdfast_io::{Inbound, Pulse, clock};
+use holdfast_io::{Inbound, ProgressReporter, clock};
 use holdfast_runtime::messages::{ShardInput, ShardSender};
 use tokio::sync::{Mutex, OwnedMutexGuard, mpsc, oneshot};
 
-use super::context::Shared;
-use super::output_executor::Shell;
+use super::context::NodeHandles;
+use super::output_executor::OutputExecutor;
 use crate::engine::ShardEngine;
 
 /// Packets that are handled before the other actors get a turn.
@@ -67,10 +68,10 @@ impl tokio_stream::Stream for Arrivals {
 #[derive(Debug)]
 pub struct ShardActor {
     engine: ShardEngine,
-    shell: Rc<Shell>,
+    shell: Rc<OutputExecutor>,
     inbox: Arc<Mutex<Inbox>>,
     /// Reports this thread's progress to the health monitor.
-    pulse: Arc<Pulse>,
+    pulse: Arc<ProgressReporter>,
     /// Dropped with the actor, which signals its end to the server.
     _alive: oneshot::Sender<()>,
 }
@@ -78,13 +79,13 @@ pub struct ShardActor {
 impl ShardActor {
     /// A shard without tunnels. `alive` is dropped with the actor.
     pub fn new(
-        node: Arc<Shared>,
+        node: Arc<NodeHandles>,
         index: usize,
         inbox: Arc<Mutex<Inbox>>,
         alive: oneshot::Sender<()>,
-        pulse: Arc<Pulse>,
+        pulse: Arc<ProgressReporter>,
     ) -> Self {
-        let shell = Shell::new(node, index);
+        let shell = OutputExecutor::new(node, index);
         Self {
             engine: ShardEngine::new(shell.context.clone()),
             shell,
@@ -136,9 +137,9 @@ impl StreamHandler<Arrival> for ShardActor {
     }
 }
 
-/// Calls `work` once per turn, and skips the turns that a busy thread has missed. Each turn starts a bounded number of
-/// actors. `run_interval` would make up for missed turns all at once, so each round of a slow thread would be longer than
-/// the one before, until the tunnels time out.
+/// Calls `work` once per turn, and skips the turns that a busy thread has missed. Each turn starts a bounded
+/// number of actors. `run_interval` would make up for missed turns all at once, so each round of a slow
+/// thread would be longer than the one before, until the tunnels time out.
 fn every_turn<A: Actor<Context = Context<A>>>(ctx: &mut Context<A>, work: fn(&mut A)) {
     ctx.run_later(ShardEngine::TURN, move |actor, ctx| {
         work(actor);
@@ -151,9 +152,9 @@ mod tests {
     use super::*;
 
     /// An actor that blocks its thread for several turns, and spawns a task in each turn.
-    struct Slow(mpsc::UnboundedSender<&'static str>);
+    struct SlowActor(mpsc::UnboundedSender<&'static str>);
 
-    impl Actor for Slow {
+    impl Actor for SlowActor {
         type Context = Context<Self>;
 
         fn started(&mut self, ctx: &mut Self::Context) {
@@ -170,7 +171,7 @@ mod tests {
     fn the_work_of_a_late_turn_is_done_before_the_next_turn() {
         System::new().block_on(async {
             let (sender, mut events) = mpsc::unbounded_channel();
-            let _slow = Slow(sender).start();
+            let _slow = SlowActor(sender).start();
             for expected in ["turn", "task", "turn", "task"] {
                 assert_eq!(events.recv().await, Some(expected));
             }

@@ -5,24 +5,24 @@ use std::rc::Rc;
 use actix::prelude::*;
 use holdfast_protocol::TunnelId;
 
-use super::output_executor::Shell;
-use crate::engine::{Mail, Output, TunnelEngine, TunnelInput};
+use super::output_executor::OutputExecutor;
+use crate::engine::{ActorMessage, Output, TunnelEngine, TunnelInput};
 
 /// Control messages that may wait for one tunnel. More are dropped, and the peer retransmits them.
-const MAILBOX: usize = 256;
+const MAILBOX_CAPACITY: usize = 256;
 
 /// The actor that runs one [`TunnelEngine`].
 #[derive(Debug)]
 pub struct TunnelActor {
     engine: TunnelEngine,
-    shell: Rc<Shell>,
+    shell: Rc<OutputExecutor>,
 }
 
 impl TunnelActor {
     /// Starts the actor under a supervisor, which keeps its address valid across restarts.
-    pub(super) fn start(shell: Rc<Shell>, id: TunnelId) -> Addr<Self> {
+    pub(super) fn start(shell: Rc<OutputExecutor>, id: TunnelId) -> Addr<Self> {
         Supervisor::start(move |ctx: &mut Context<Self>| {
-            ctx.set_mailbox_capacity(MAILBOX);
+            ctx.set_mailbox_capacity(MAILBOX_CAPACITY);
             let engine = TunnelEngine::new(shell.context.clone(), id);
             Self { engine, shell }
         })
@@ -49,7 +49,7 @@ impl Handler<TunnelInput> for TunnelActor {
     fn handle(&mut self, input: TunnelInput, ctx: &mut Self::Context) {
         let work = || self.engine.handle_input(input);
         self.shell.run(work, |own| match own {
-            Output::Later(delay, Mail::Tunnel(_, input)) => _ = ctx.notify_later(input, delay),
+            Output::Later(delay, ActorMessage::Tunnel(_, input)) => _ = ctx.notify_later(input, delay),
             Output::Restart => ctx.stop(),
             _ => unreachable!("a tunnel schedules mail only for itself"),
         });

@@ -12,27 +12,29 @@ use holdfast_config::{Config, LacConfig, Version};
 use holdfast_dataplane::header;
 use holdfast_dataplane::ipsec::Mode;
 use holdfast_io::Inbound;
-use holdfast_lns::admission::acceptor::{self, Candidate, First, LacProfile, NoRoom, Rejection};
-use holdfast_lns::admission::sccrq_duplicates::{Known, PeerKey, Repeat};
-use holdfast_lns::admission::sccrq_queue::Waiter;
-use holdfast_lns::admission::{Admission, Judgement, OverCap};
+use holdfast_lns::admission::acceptor::{
+    self, CapacityRefusal, InitialMessage, LacProfile, Rejection, ValidatedSccrq,
+};
+use holdfast_lns::admission::sccrq_duplicates::{PeerKey, PeerKeyHolder, RepeatedSccrq};
+use holdfast_lns::admission::sccrq_queue::PendingSccrq;
+use holdfast_lns::admission::{Admission, AdmissionDecision, ExceededLimit};
 use holdfast_lns::reason;
-use holdfast_lns::rows::ipsec::note_mode;
+use holdfast_lns::rows::ipsec::store_mode;
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_ppp::{AuthMethod, LinkConfig};
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{bearer, stop_result};
 use holdfast_protocol::v3::Transport;
 use holdfast_protocol::{Group, Refusal, Settings, Tie, TunnelId, resolve_tie};
-use holdfast_runtime::messages::{ShardInput, TunnelOrder};
+use holdfast_runtime::messages::{ShardInput, TunnelCommand};
 use holdfast_runtime::table::ReplyTo;
-use holdfast_runtime::table::ended_calls::{Event, TurnedAway};
+use holdfast_runtime::table::ended_calls::{HistoryEvent, RefusedSetup};
 use holdfast_runtime::table::indexes::directory::TunnelReservation;
 use holdfast_telemetry::logging::Escaped;
 use holdfast_telemetry::metrics::{Counter, Limit};
 use holdfast_telemetry::throttled;
 
-use super::{Output, ShardContext, SharedState, ipsec, owner_relay, trace_events, v3};
+use super::{ControlPlaneState, Output, ShardContext, ipsec, owner_relay, trace_events, v3};
 
 const LOG_TARGET: &str = "holdfast::actors::accept";
 
@@ -45,7 +47,7 @@ const SERVED_PER_TURN: usize = 16;
 
 /// A LAC answers within one round trip. While other SCCRQs are queued, a half-open tunnel is evicted after this
 /// timeout.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
+const HALF_OPEN_EVICTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A control thread admits no new tunnel while more packets than this wait for it. A longer queue would delay the
 /// HELLOs of established tunnels, and make admitted calls time out.
@@ -56,29 +58,32 @@ pub const CONTROL_WAITING_MAX: usize = 256;
 pub fn on_sccrq(shard: &ShardContext, from: SocketAddr, to: SocketAddr, datagram: &[u8], relayed: bool) {
     let shared = &shard.shared;
     shared.metrics.count(Counter::SccrqReceived);
-    trace_events::note_first(shared, from, to, true, datagram);
+    trace_events::trace_initial_message(shared, from, to, true, datagram);
     if !shared.config.load().may_be_lac(from.ip()) {
-        return refuse_stranger(shard, from, to, datagram);
+        return refuse_unknown_source(shard, from, to, datagram);
     }
-    let request = Waiter {
+    let request = PendingSccrq {
         from,
         to,
         datagram: datagram.to_vec(),
         relayed,
     };
-    let busy = busy(shard);
-    let limit = |over| busy.filter(|_| over == OverCap::TableBusy).unwrap_or(limit(over));
+    let busy = exceeded_backlog_limit(shard);
+    let limit = |over| {
+        busy.filter(|_| over == ExceededLimit::TableBusy)
+            .unwrap_or(limit(over))
+    };
     let judgement = admission(shared).judge(shared.now().monotonic, &request, busy.is_some());
     match judgement {
-        Judgement::Admitted => on_admitted(shard, &request),
-        Judgement::Waits(over) => {
+        AdmissionDecision::Admitted => on_admitted(shard, &request),
+        AdmissionDecision::Waits(over) => {
             shared.metrics.count(Counter::SccrqWaited);
             shared.metrics.hit(limit(over));
         }
-        Judgement::Dropped(over) => {
+        AdmissionDecision::Dropped(over) => {
             shared.metrics.count(match over {
-                OverCap::SourceRate | OverCap::TotalRate => Counter::SccrqRateDropped,
-                OverCap::SourceHalfOpen | OverCap::TotalHalfOpen | OverCap::TableBusy => {
+                ExceededLimit::SourceRate | ExceededLimit::TotalRate => Counter::SccrqRateDropped,
+                ExceededLimit::SourceHalfOpen | ExceededLimit::TotalHalfOpen | ExceededLimit::TableBusy => {
                     Counter::SccrqHalfOpenDropped
                 }
             });
@@ -90,7 +95,7 @@ pub fn on_sccrq(shard: &ShardContext, from: SocketAddr, to: SocketAddr, datagram
 
 /// Refuses an SCCRQ from an address that no `[[lac]]` allows. It uses none of the admission budget, because these
 /// refusals have their own rate limit.
-fn refuse_stranger(shard: &ShardContext, from: SocketAddr, to: SocketAddr, datagram: &[u8]) {
+fn refuse_unknown_source(shard: &ShardContext, from: SocketAddr, to: SocketAddr, datagram: &[u8]) {
     let shared = &shard.shared;
     if !admission(shared).may_be_answered(shared.now().monotonic) {
         shared.metrics.count(Counter::SccrqRateDropped);
@@ -99,14 +104,14 @@ fn refuse_stranger(shard: &ShardContext, from: SocketAddr, to: SocketAddr, datag
     }
     // This ID appears only in the refusal. No tunnel is opened with it.
     let named = TunnelId::new(shard.entropy.borrow_mut().next_u16() | 1).expect("an odd number is not zero");
-    if let Err(rejection) = acceptor::read(datagram, named, |_| None) {
+    if let Err(rejection) = acceptor::parse_initial_message(datagram, named, |_| None) {
         reject(shard, from, to, rejection);
     }
 }
 
 /// Serves the SCCRQs that have waited and can be admitted now. Any shard may take them.
 pub fn serve_waiting(shard: &ShardContext) {
-    if busy(shard).is_some() {
+    if exceeded_backlog_limit(shard).is_some() {
         return;
     }
     let now = shard.now().monotonic;
@@ -119,7 +124,7 @@ pub fn serve_waiting(shard: &ShardContext) {
 
 /// Evicts this shard's half-open tunnels whose LACs have not answered in time, if queued SCCRQs need their slots. A
 /// forged SCCRQ is never followed by an answer.
-pub fn make_room(shard: &ShardContext) {
+pub fn evict_half_open(shard: &ShardContext) {
     let (shared, now) = (&shard.shared, shard.now().monotonic);
     let mut half_open = shard.half_open.borrow_mut();
     let source = |tunnel| {
@@ -132,11 +137,11 @@ pub fn make_room(shard: &ShardContext) {
         half_open.pop_front();
     }
     // On a busy node, the answer may be waiting here, and a free slot would admit no tunnel anyway.
-    if admission(shared).waiting() == 0 || busy(shard).is_some() {
+    if admission(shared).waiting() == 0 || exceeded_backlog_limit(shard).is_some() {
         return;
     }
     half_open.retain(|(born, tunnel)| {
-        if *born + ANSWER_PATIENCE > now {
+        if *born + HALF_OPEN_EVICTION_TIMEOUT > now {
             return true;
         }
         let Some(source) = source(*tunnel) else {
@@ -145,7 +150,7 @@ pub fn make_room(shard: &ShardContext) {
         let gives_way = admission(shared).needs_place_of(source);
         if gives_way {
             shared.metrics.count(Counter::HalfOpenGaveWay);
-            let (tunnel, order) = (*tunnel, TunnelOrder::GiveWay);
+            let (tunnel, order) = (*tunnel, TunnelCommand::GiveWay);
             shared.order_tunnel(tunnel, order);
         }
         !gives_way
@@ -153,7 +158,7 @@ pub fn make_room(shard: &ShardContext) {
 }
 
 /// The limit that the backlog of the table or of this control thread exceeds, if any.
-fn busy(shard: &ShardContext) -> Option<Limit> {
+fn exceeded_backlog_limit(shard: &ShardContext) -> Option<Limit> {
     match () {
         () if shard.shared.table.waiting() > shard.starts.borrow().limits.table_waiting => {
             Some(Limit::TableWaiting)
@@ -166,7 +171,7 @@ fn busy(shard: &ShardContext) -> Option<Limit> {
 }
 
 /// Handles a message with tunnel ID 0 that has passed admission control.
-fn on_admitted(shard: &ShardContext, request: &Waiter) {
+fn on_admitted(shard: &ShardContext, request: &PendingSccrq) {
     if open_tunnel(shard, request) {
         let now = shard.now().monotonic;
         shard.starts.borrow_mut().note_tunnel(now, shard.table_took.get());
@@ -176,8 +181,8 @@ fn on_admitted(shard: &ShardContext, request: &Waiter) {
 }
 
 /// Returns whether a tunnel was claimed. The table thread then tracks its half-open slot.
-fn open_tunnel(shard: &ShardContext, request: &Waiter) -> bool {
-    let Waiter {
+fn open_tunnel(shard: &ShardContext, request: &PendingSccrq) -> bool {
+    let PendingSccrq {
         from,
         to,
         ref datagram,
@@ -193,7 +198,7 @@ fn open_tunnel(shard: &ShardContext, request: &Waiter) -> bool {
             shared.metrics.hit(Limit::Tunnels);
             shared.metrics.hit(Limit::TunnelIds);
         } else {
-            owner_relay::sccrq(shard, from, to, datagram);
+            owner_relay::relay_sccrq(shard, from, to, datagram);
         }
         return false;
     };
@@ -202,15 +207,15 @@ fn open_tunnel(shard: &ShardContext, request: &Waiter) -> bool {
             .lac(host_name, from.ip())
             .map(|lac| profile(shared, lac, from))
     };
-    match acceptor::read(datagram, local, find) {
-        Ok(First::Request(candidate)) => {
+    match acceptor::parse_initial_message(datagram, local, find) {
+        Ok(InitialMessage::Request(candidate)) => {
             let claimed = on_candidate(shard, &config, local, &candidate, from, to, datagram);
             if claimed {
                 place.keep();
             }
             return claimed;
         }
-        Ok(First::Stop(peer_tunnel)) => on_stop(shard, from, to, peer_tunnel, datagram),
+        Ok(InitialMessage::Stop(peer_tunnel)) => on_stop(shard, from, to, peer_tunnel, datagram),
         Err(rejection) => reject(shard, from, to, rejection),
     }
     false
@@ -221,12 +226,12 @@ fn on_stop(shard: &ShardContext, from: SocketAddr, to: SocketAddr, peer_tunnel: 
     let shared = &shard.shared;
     let key: PeerKey = (from, peer_tunnel);
     match shared.directory.half_open(&key) {
-        Some(tunnel) => hand_over(shard, tunnel, from, to, datagram),
+        Some(tunnel) => forward_to_tunnel(shard, tunnel, from, to, datagram),
         None => shared.metrics.count(Counter::ControlUnknownTunnel),
     }
 }
 
-fn admission(shared: &SharedState) -> MutexGuard<'_, Admission> {
+fn admission(shared: &ControlPlaneState) -> MutexGuard<'_, Admission> {
     shared
         .gate
         .admission
@@ -234,12 +239,12 @@ fn admission(shared: &SharedState) -> MutexGuard<'_, Admission> {
         .unwrap_or_else(PoisonError::into_inner)
 }
 
-const fn limit(over: OverCap) -> Limit {
+const fn limit(over: ExceededLimit) -> Limit {
     match over {
-        OverCap::SourceRate | OverCap::TotalRate => Limit::SccrqRate,
-        OverCap::SourceHalfOpen => Limit::HalfOpenPerSource,
-        OverCap::TotalHalfOpen => Limit::HalfOpen,
-        OverCap::TableBusy => Limit::TableWaiting,
+        ExceededLimit::SourceRate | ExceededLimit::TotalRate => Limit::SccrqRate,
+        ExceededLimit::SourceHalfOpen => Limit::HalfOpenPerSource,
+        ExceededLimit::TotalHalfOpen => Limit::HalfOpen,
+        ExceededLimit::TableBusy => Limit::TableWaiting,
     }
 }
 
@@ -248,7 +253,7 @@ fn on_candidate(
     shard: &ShardContext,
     config: &Config,
     local: TunnelId,
-    candidate: &Candidate,
+    candidate: &ValidatedSccrq,
     from: SocketAddr,
     to: SocketAddr,
     datagram: &[u8],
@@ -256,25 +261,25 @@ fn on_candidate(
     let shared = &shard.shared;
     let key = (from, candidate.peer_id());
     match shared.directory.repeated(&key, candidate.hash) {
-        Some(Repeat::Duplicate(tunnel)) => {
-            hand_over(shard, tunnel, from, to, datagram);
+        Some(RepeatedSccrq::Duplicate(tunnel)) => {
+            forward_to_tunnel(shard, tunnel, from, to, datagram);
             return false;
         }
-        Some(Repeat::Busy) => {
+        Some(RepeatedSccrq::Busy) => {
             shared.metrics.count(Counter::SccrqHalfOpenDropped);
             return false;
         }
-        Some(Repeat::Restarted) | None => {}
+        Some(RepeatedSccrq::Restarted) | None => {}
     }
-    if !may_cross(shard, (from, to), local, candidate) {
+    if !resolve_simultaneous_open(shard, (from, to), local, candidate) {
         return false;
     }
-    if let Some((limit, why)) = no_room(shared, config, &candidate.profile.name) {
+    if let Some((limit, why)) = capacity_refusal(shared, config, &candidate.profile.name) {
         shared.metrics.hit(limit);
-        if let NoRoom::Limit(why) = why {
+        if let CapacityRefusal::Limit(why) = why {
             report_refused(shared, from, candidate, why);
         }
-        answer(shard, from, to, &acceptor::refuse(local, candidate, why));
+        send_refusal(shard, from, to, &acceptor::refuse(local, candidate, why));
         return false;
     }
     let mode = match ipsec::admit(shared, config, &candidate.profile.name, (from, to)) {
@@ -285,11 +290,11 @@ fn on_candidate(
         }
     };
     let settings = settings(config, &candidate.profile.name, Some(shard.random_block()));
-    let fresh = v3::fresh(shard, config);
+    let fresh = v3::new_local_params(shard, config);
     match acceptor::first_row(shared.now(), settings, (local, fresh), candidate, from, to) {
         Ok(mut row) => {
-            note_mode(&mut row, mode);
-            let claim = Known::claimed(local, candidate.hash, row.created_ms);
+            store_mode(&mut row, mode);
+            let claim = PeerKeyHolder::claimed(local, candidate.hash, row.created_ms);
             let claimed = shared.directory.claim(key, claim);
             if claimed {
                 let epoch = shared.table.published().own_epoch(local.group());
@@ -320,29 +325,29 @@ fn refuse_for_ipsec(
     shard: &ShardContext,
     (from, to): (SocketAddr, SocketAddr),
     local: TunnelId,
-    candidate: &Candidate,
+    candidate: &ValidatedSccrq,
     why: ipsec::Refusal,
 ) {
     shard.shared.metrics.count(Counter::IpsecRefused);
     report_refused(&shard.shared, from, candidate, why.text());
-    let refusal = acceptor::refuse(local, candidate, NoRoom::Limit(why.answer()));
-    answer(shard, from, to, &refusal);
+    let refusal = acceptor::refuse(local, candidate, CapacityRefusal::Limit(why.stop_ccn_text()));
+    send_refusal(shard, from, to, &refusal);
 }
 
-fn report_refused(shared: &SharedState, from: SocketAddr, candidate: &Candidate, why: &str) {
+fn report_refused(shared: &ControlPlaneState, from: SocketAddr, candidate: &ValidatedSccrq, why: &str) {
     throttled!(of Some(from.ip()) => warn, target: LOG_TARGET, %from, "LAC refused: {}", why);
     let reason = reason::of_refused_tunnel(Why::CallRefused, why);
-    turned_away(shared, from, &candidate.sccrq.host_name, Vec::new(), reason);
+    record_refusal(shared, from, &candidate.sccrq.host_name, Vec::new(), reason);
 }
 
 /// Whether the peer may open a tunnel while this node is opening one to the same peer. If both ends want a single
 /// tunnel, both send a tie breaker (RFC 2661 §4.4.3). A peer that sends none may be opening a tunnel for another
 /// purpose.
-fn may_cross(
+fn resolve_simultaneous_open(
     shard: &ShardContext,
     (from, to): (SocketAddr, SocketAddr),
     local: TunnelId,
-    candidate: &Candidate,
+    candidate: &ValidatedSccrq,
 ) -> bool {
     let (shared, theirs) = (&shard.shared, candidate.sccrq.tie_breaker);
     let crossing = theirs.and_then(|_| shared.directory.being_opened(from.ip()));
@@ -351,12 +356,12 @@ fn may_cross(
     let Some((tunnel, ours)) = ours else { return true };
     let tie = resolve_tie(Some(ours), theirs);
     if matches!(tie, Tie::Lost | Tie::BothLost) {
-        let order = TunnelOrder::Cross(Box::new(candidate.sccrq.clone()));
+        let order = TunnelCommand::Cross(Box::new(candidate.sccrq.clone()));
         shared.order_tunnel(tunnel, order);
     }
     // In L2TPv2 the loser discards its own tunnel silently. In L2TPv3 the winner refuses it (RFC 3931 §5.4.3).
     if tie == Tie::Won && candidate.v3.is_some() {
-        answer(
+        send_refusal(
             shard,
             from,
             to,
@@ -367,7 +372,13 @@ fn may_cross(
 }
 
 /// Passes a datagram to its tunnel, which may be on another shard or another node.
-fn hand_over(shard: &ShardContext, tunnel: TunnelId, from: SocketAddr, to: SocketAddr, datagram: &[u8]) {
+fn forward_to_tunnel(
+    shard: &ShardContext,
+    tunnel: TunnelId,
+    from: SocketAddr,
+    to: SocketAddr,
+    datagram: &[u8],
+) {
     let shared = &shard.shared;
     let datagram = datagram.to_vec();
     if shared.table.published().owns(tunnel) {
@@ -381,23 +392,27 @@ fn hand_over(shard: &ShardContext, tunnel: TunnelId, from: SocketAddr, to: Socke
             tunnel: tunnel.get(),
             datagram,
         };
-        owner_relay::away(shard, tunnel, packet);
+        owner_relay::relay_to_owner(shard, tunnel, packet);
     }
 }
 
-fn no_room(shared: &SharedState, config: &Config, profile: &str) -> Option<(Limit, NoRoom)> {
+fn capacity_refusal(
+    shared: &ControlPlaneState,
+    config: &Config,
+    profile: &str,
+) -> Option<(Limit, CapacityRefusal)> {
     let lac = config.lac_named(profile);
     let profile_limit = lac.and_then(|lac| lac.max_tunnels);
     if shared.is_closing() {
-        Some((Limit::Tunnels, NoRoom::Draining))
+        Some((Limit::Tunnels, CapacityRefusal::Draining))
     } else if shared.table.published().reserve_in_use() {
-        Some((Limit::Tunnels, NoRoom::Limit("disk full")))
+        Some((Limit::Tunnels, CapacityRefusal::Limit("disk full")))
     } else if shared.directory.tunnels() >= config.l2tp.max_tunnels {
-        Some((Limit::Tunnels, NoRoom::Limit("tunnel limit reached")))
+        Some((Limit::Tunnels, CapacityRefusal::Limit("tunnel limit reached")))
     } else if profile_limit.is_some_and(|limit| shared.directory.tunnels_of_profile(profile) >= limit) {
         Some((
             Limit::LacTunnels,
-            NoRoom::Limit("tunnel limit of this LAC reached"),
+            CapacityRefusal::Limit("tunnel limit of this LAC reached"),
         ))
     } else {
         None
@@ -462,18 +477,18 @@ fn reject(shard: &ShardContext, from: SocketAddr, to: SocketAddr, rejection: Rej
                 "unknown LAC refused: no [[lac]] section allows this host name and address; add a section \
                  and reload"
             );
-            turned_away(
+            record_refusal(
                 &shard.shared,
                 from,
                 &host_name,
                 Vec::new(),
                 reason::of(Why::LacUnknown, ""),
             );
-            answer(shard, from, to, &refusal);
+            send_refusal(shard, from, to, &refusal);
         }
         Rejection::Unauthentic { host_name, error } => {
             v3::report_digest(&shard.shared, from, error);
-            turned_away(
+            record_refusal(
                 &shard.shared,
                 from,
                 &host_name,
@@ -489,24 +504,24 @@ fn reject(shard: &ShardContext, from: SocketAddr, to: SocketAddr, rejection: Rej
                 }
                 _ => "",
             };
-            throttled!(of Some(from.ip()) => warn, target: LOG_TARGET, %from, result = holdfast_management::support::disconnect_reasons::result(&refusal.result), "SCCRQ refused{remedy}");
+            throttled!(of Some(from.ip()) => warn, target: LOG_TARGET, %from, result = holdfast_management::support::disconnect_reasons::describe_result_code(&refusal.result), "SCCRQ refused{remedy}");
             let reason =
                 reason::of_refused_tunnel(Why::Protocol, [&refusal.result.text, remedy.as_bytes()].concat());
-            turned_away(&shard.shared, from, b"", Vec::new(), reason);
-            answer(shard, from, to, &refusal);
+            record_refusal(&shard.shared, from, b"", Vec::new(), reason);
+            send_refusal(shard, from, to, &refusal);
         }
     }
 }
 
 /// Records a refused LAC or call in the call history.
-pub fn turned_away(
-    shared: &SharedState,
+pub fn record_refusal(
+    shared: &ControlPlaneState,
     lac: SocketAddr,
     host_name: &[u8],
     calling_number: Vec<u8>,
     reason: Reason,
 ) {
-    let away = TurnedAway {
+    let away = RefusedSetup {
         lac,
         host_name: host_name.to_vec(),
         calling_number,
@@ -515,11 +530,11 @@ pub fn turned_away(
     let published = shared.table.published();
     published
         .calls_over
-        .note(&shared.metrics, Event::TurnedAway(Box::new(away)));
+        .note(&shared.metrics, HistoryEvent::TurnedAway(Box::new(away)));
 }
 
-fn answer(shard: &ShardContext, from: SocketAddr, to: SocketAddr, refusal: &Refusal) {
-    trace_events::note_first(&shard.shared, from, to, false, &refusal.octets);
+fn send_refusal(shard: &ShardContext, from: SocketAddr, to: SocketAddr, refusal: &Refusal) {
+    trace_events::trace_initial_message(&shard.shared, from, to, false, &refusal.octets);
     // The refusal is sent once. A LAC that misses it retransmits its SCCRQ.
     shard.emit(Output::Control {
         tunnel: None,
@@ -529,7 +544,7 @@ fn answer(shard: &ShardContext, from: SocketAddr, to: SocketAddr, refusal: &Refu
     });
 }
 
-fn profile(shared: &SharedState, lac: &LacConfig, from: SocketAddr) -> LacProfile {
+fn profile(shared: &ControlPlaneState, lac: &LacConfig, from: SocketAddr) -> LacProfile {
     // A site can be the reason why there are sockets for IP protocol 115.
     let has_transport = header::transport(&from) == Transport::Udp || shared.config.load().l2tp.over_ip;
     LacProfile {

@@ -6,12 +6,12 @@ use holdfast_config::LacConfig;
 use holdfast_lns::tunnel::{CallRefusal, NumberPolicy};
 use holdfast_protocol::TunnelId;
 
-use super::SharedState;
+use super::ControlPlaneState;
 
 /// The policy of one tunnel. It reads the configuration for each call, so that a reload applies to existing tunnels.
 #[derive(Debug)]
 pub(super) struct ConfiguredNumbers {
-    pub(super) shared: Arc<SharedState>,
+    pub(super) shared: Arc<ControlPlaneState>,
     pub(super) tunnel: TunnelId,
 }
 

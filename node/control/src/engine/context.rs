@@ -13,11 +13,13 @@ use holdfast_ppp::Seed;
 use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
 
 use super::pseudowires::Pseudowires;
-use super::restore_pacing::Takeover;
+use super::restore_pacing::RestoreQueue;
 use super::ride_through::RideThrough;
-use super::setup_pacing::Starts;
+use super::setup_pacing::SetupPacer;
 use super::sites::Sites;
-use super::{Mail, Output, SessionInput, ShardEngine, SharedState, TunnelInput, owner_relay, session};
+use super::{
+    ActorMessage, ControlPlaneState, Output, SessionInput, ShardEngine, TunnelInput, owner_relay, session,
+};
 
 /// The capacity that the output queue keeps after a burst, such as a failover.
 const OUTPUTS_KEPT: usize = 1_024;
@@ -35,17 +37,17 @@ pub enum TimerKey {
 #[derive(Debug)]
 pub struct ShardContext {
     /// The state of the whole node.
-    pub shared: Arc<SharedState>,
+    pub shared: Arc<ControlPlaneState>,
     /// The number of this shard.
     pub index: usize,
     pub(super) timers: RefCell<TimerTable<TimerKey>>,
     /// The tunnels that have an actor.
     pub(super) tunnels: RefCell<BTreeSet<TunnelId>>,
     /// The rows of the tunnels that are still waiting to be restored.
-    pub(super) takeover: RefCell<Takeover>,
+    pub(super) takeover: RefCell<RestoreQueue>,
     /// The sessions that have an actor, or wait for one in `starts`.
     pub(super) sessions: RefCell<BTreeSet<SessionIds>>,
-    pub(super) starts: RefCell<Starts>,
+    pub(super) starts: RefCell<SetupPacer>,
     /// Tunnels whose subscribers are being sent a Terminate-Request. Their replies are ignored.
     pub(super) closing: RefCell<BTreeSet<TunnelId>>,
     /// Tunnels that started half-open, oldest first, with the time since boot.
@@ -55,7 +57,7 @@ pub struct ShardContext {
     /// When this process took over each group from another node.
     pub(super) taken: RefCell<HashMap<Group, Now>>,
     /// Packets that wait for their group to get an owner.
-    pub(super) held: owner_relay::Held,
+    pub(super) held: owner_relay::HeldPackets,
     /// How long the table last took to accept a change of a tunnel of this shard.
     pub(super) table_took: Cell<Duration>,
     /// About this many packets of admitted tunnels wait for this shard.
@@ -70,7 +72,7 @@ pub struct ShardContext {
 
 impl ShardContext {
     /// A shard without tunnels. Challenges and IDs are derived from `seed`, so it must be unpredictable.
-    pub fn new(shared: Arc<SharedState>, index: usize, seed: Seed) -> Self {
+    pub fn new(shared: Arc<ControlPlaneState>, index: usize, seed: Seed) -> Self {
         Self {
             shared,
             index,
@@ -114,13 +116,14 @@ impl ShardContext {
     /// restore first.
     pub(super) fn emit(&self, output: Output) {
         match &output {
-            Output::Deliver(Mail::Tunnel(tunnel, _)) | Output::Offer(Mail::Tunnel(tunnel, _)) => {
+            Output::Deliver(ActorMessage::Tunnel(tunnel, _))
+            | Output::Offer(ActorMessage::Tunnel(tunnel, _)) => {
                 let image = self.takeover.borrow_mut().take(*tunnel);
                 image
                     .into_iter()
-                    .for_each(|image| self.tell_tunnel(*tunnel, TunnelInput::Restore(image)));
+                    .for_each(|image| self.send_to_tunnel(*tunnel, TunnelInput::Restore(image)));
             }
-            Output::Deliver(Mail::Session(ids, _)) | Output::Offer(Mail::Session(ids, _)) => {
+            Output::Deliver(ActorMessage::Session(ids, _)) | Output::Offer(ActorMessage::Session(ids, _)) => {
                 let waiting = self.starts.borrow_mut().take(*ids);
                 waiting
                     .into_iter()
@@ -131,14 +134,14 @@ impl ShardContext {
         self.outputs.borrow_mut().push_back(output);
     }
 
-    pub(super) fn tell_tunnel(&self, tunnel: TunnelId, input: impl Into<TunnelInput>) {
-        self.emit(Output::Deliver(Mail::Tunnel(tunnel, input.into())));
+    pub(super) fn send_to_tunnel(&self, tunnel: TunnelId, input: impl Into<TunnelInput>) {
+        self.emit(Output::Deliver(ActorMessage::Tunnel(tunnel, input.into())));
     }
 
-    pub(super) fn tell_session(&self, ids: SessionIds, input: impl Into<SessionInput>) {
+    pub(super) fn send_to_session(&self, ids: SessionIds, input: impl Into<SessionInput>) {
         let mail = match self.takeover.borrow().is_waiting(ids.0) {
-            true => Mail::Tunnel(ids.0, TunnelInput::ForSession(ids.1, Box::new(input.into()))),
-            false => Mail::Session(ids, input.into()),
+            true => ActorMessage::Tunnel(ids.0, TunnelInput::ForSession(ids.1, Box::new(input.into()))),
+            false => ActorMessage::Session(ids, input.into()),
         };
         self.emit(Output::Deliver(mail));
     }

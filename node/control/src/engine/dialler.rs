@@ -10,12 +10,12 @@ use holdfast_cluster::Life;
 use holdfast_cluster::commands::CreateTunnel;
 use holdfast_cluster::records::{Reason, TunnelRow, TunnelState, Why};
 use holdfast_config::Config;
-use holdfast_lns::dialling::endpoint_health::{Destination, Endpoints, Offer};
+use holdfast_lns::dialling::endpoint_health::{Destination, EndpointHealth, TunnelCredentials};
 use holdfast_lns::reason;
 use holdfast_lns::rows::ethernet::static_tunnel;
-use holdfast_lns::rows::ipsec::note_mode;
+use holdfast_lns::rows::ipsec::store_mode;
 use holdfast_lns::switching::relayed_avps;
-use holdfast_lns::tunnel::{first_row, note_endpoint};
+use holdfast_lns::tunnel::{first_row, store_dialled_endpoint};
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::stop_result;
 use holdfast_protocol::v3::Transport;
@@ -25,7 +25,7 @@ use holdfast_telemetry::logging::Escaped;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::throttled;
 
-use super::{ShardContext, SharedState, accept, ipsec, v3};
+use super::{ControlPlaneState, ShardContext, accept, ipsec, v3};
 pub use dns::{cached, handle_lookup, resolve};
 use target::Sharing;
 pub use target::Target;
@@ -37,7 +37,7 @@ const LOG_TARGET: &str = "holdfast::actors::dialler";
 
 /// The result of [`dial`].
 #[derive(Debug)]
-pub enum Found {
+pub enum DialOutcome {
     /// A tunnel that can take one more call.
     Tunnel(TunnelId),
     /// A tunnel is being opened: ask again in a moment.
@@ -49,16 +49,17 @@ pub enum Found {
 }
 
 /// Finds a tunnel for one more call to the target, and opens one if there is none.
-pub fn dial(shard: &ShardContext, target: &Target) -> Found {
+pub fn dial(shard: &ShardContext, target: &Target) -> DialOutcome {
     let Some(address) = target.address else {
-        return Found::Unresolved;
+        return DialOutcome::Unresolved;
     };
     match target.sharing {
         Sharing::Shared => shared_tunnel(shard, target, address),
         Sharing::Dedicated { needs_tie_breaker } => {
             let mut known = endpoints(&shard.shared);
             if let Some(host) = target.endpoint.host() {
-                // The next lookup is needed only when this tunnel has failed, and must not return the same cached answer.
+                // The next lookup is needed only when this tunnel has failed, and must not return the same
+                // cached answer.
                 known.names.expire(host);
             }
             open(
@@ -67,12 +68,12 @@ pub fn dial(shard: &ShardContext, target: &Target) -> Found {
                 (target, address),
                 needs_tie_breaker.then(|| shard.entropy.borrow_mut().next_u64()),
             );
-            Found::Opening
+            DialOutcome::Opening
         }
     }
 }
 
-fn shared_tunnel(shard: &ShardContext, target: &Target, address: SocketAddr) -> Found {
+fn shared_tunnel(shard: &ShardContext, target: &Target, address: SocketAddr) -> DialOutcome {
     let (shared, now) = (&shard.shared, shard.now().monotonic);
     let most = shared.config.load().l2tp.max_sessions_per_tunnel;
     let destination = Destination::new(&target.name, address, &target.offer);
@@ -87,11 +88,11 @@ fn shared_tunnel(shard: &ShardContext, target: &Target, address: SocketAddr) -> 
         fits && is_ours && !known.is_stalled(now, tunnel)
     };
     if let Some(tunnel) = shared.directory.dialled(&target.name, address, is_usable, most) {
-        return Found::Tunnel(tunnel);
+        return DialOutcome::Tunnel(tunnel);
     }
     if let Some(reason) = known.refusal(now, &destination) {
         shared.metrics.count(Counter::LnsHeldDown);
-        return Found::Refused(reason.clone());
+        return DialOutcome::Refused(reason.clone());
     }
     // A tunnel that was just opened is waited for, unless it is established and full already.
     let is_full = |tunnel: TunnelId| {
@@ -104,11 +105,11 @@ fn shared_tunnel(shard: &ShardContext, target: &Target, address: SocketAddr) -> 
     if known.opening(now, &destination).is_none_or(is_full) {
         open(shard, &mut known, (target, address), None);
     }
-    Found::Opening
+    DialOutcome::Opening
 }
 
 /// Locks this process's health records of remote LNSs.
-pub fn endpoints(shared: &SharedState) -> MutexGuard<'_, Endpoints> {
+pub fn endpoints(shared: &ControlPlaneState) -> MutexGuard<'_, EndpointHealth> {
     shared
         .endpoints
         .lock()
@@ -117,7 +118,7 @@ pub fn endpoints(shared: &SharedState) -> MutexGuard<'_, Endpoints> {
 
 fn open(
     shard: &ShardContext,
-    known: &mut Endpoints,
+    known: &mut EndpointHealth,
     (target, address): (&Target, SocketAddr),
     tie_breaker: Option<u64>,
 ) {
@@ -140,11 +141,13 @@ fn open(
         ..settings(&config, target.offer.clone(), Some(shard.random_block()))
     };
     let transport = target.v3.map_or(Transport::Udp, |(_, transport)| transport);
-    let ends = ends(&config, target.source, address, transport);
-    let offer = target.v3.map(|(offer, _)| (v3::fresh(shard, &config), offer));
+    let ends = tunnel_addresses(&config, target.source, address, transport);
+    let offer = target
+        .v3
+        .map(|(offer, _)| (v3::new_local_params(shard, &config), offer));
     let mut row = first_row(now, settings, local, &target.name, ends, offer);
-    note_endpoint(&mut row, &target.endpoint);
-    note_mode(&mut row, mode);
+    store_dialled_endpoint(&mut row, &target.endpoint);
+    store_mode(&mut row, mode);
     create(shared, local, row);
 }
 
@@ -160,7 +163,7 @@ pub(super) fn open_static(shard: &ShardContext, name: &str, ends: (Option<Socket
     }
 }
 
-fn create(shared: &SharedState, tunnel: TunnelId, row: TunnelRow) {
+fn create(shared: &ControlPlaneState, tunnel: TunnelId, row: TunnelRow) {
     if let Some(epoch) = shared.table.published().own_epoch(tunnel.group()) {
         let create = CreateTunnel {
             life: Life::first_of(epoch).get(),
@@ -172,7 +175,7 @@ fn create(shared: &SharedState, tunnel: TunnelId, row: TunnelRow) {
 
 /// The local and the remote address of a tunnel to `to`. The local one is `source`, or else one that LACs dial. `None`
 /// leaves the choice to the kernel.
-pub(super) fn ends(
+pub(super) fn tunnel_addresses(
     config: &Config,
     source: Option<IpAddr>,
     to: SocketAddr,
@@ -204,14 +207,18 @@ pub fn own_addresses(config: &Config) -> impl Iterator<Item = IpAddr> {
 }
 
 /// The settings of an outbound tunnel that is restored from its row. The row contains the challenge.
-pub fn settings_of(shared: &SharedState, tunnel: TunnelId, name: &str) -> Settings {
+pub fn settings_of(shared: &ControlPlaneState, tunnel: TunnelId, name: &str) -> Settings {
     let config = shared.config.load();
     let configured = || Target::named(&config, name).pop().map(|target| target.offer);
     let offered = endpoints(shared).offer_of(tunnel, name);
     settings(&config, offered.or_else(configured).unwrap_or_default(), None)
 }
 
-fn settings(config: &Config, (secret, host_name): Offer, challenge: Option<[u8; 16]>) -> Settings {
+fn settings(
+    config: &Config,
+    (secret, host_name): TunnelCredentials,
+    challenge: Option<[u8; 16]>,
+) -> Settings {
     Settings {
         host_name: host_name
             .unwrap_or_else(|| config.node.host_name.clone())
@@ -225,11 +232,17 @@ fn settings(config: &Config, (secret, host_name): Offer, challenge: Option<[u8; 
 }
 
 /// Handles the end of an outbound tunnel: records what it reveals about the LNS, and logs the cause and the remedy.
-pub fn on_closed(shared: &SharedState, tunnel: TunnelId, name: &str, peer: SocketAddr, closed: &CloseReason) {
+pub fn on_closed(
+    shared: &ControlPlaneState,
+    tunnel: TunnelId,
+    name: &str,
+    peer: SocketAddr,
+    closed: &CloseReason,
+) {
     let facts = shared.directory.tunnel(tunnel);
     let is_v3 = facts.as_ref().is_some_and(|facts| facts.is_v3);
     let endpoint = facts.map_or(peer, |facts| facts.dialled_address());
-    let cause = relayed_avps::tunnel_end(closed);
+    let cause = relayed_avps::describe_tunnel_close(closed);
     let is_late = |result: &ResultCode| result.text == NOT_IN_TIME.as_bytes();
     let is_wished = |result: &ResultCode| {
         [stop_result::GENERAL_REQUEST, stop_result::SHUTTING_DOWN].contains(&result.result)

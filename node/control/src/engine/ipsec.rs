@@ -8,7 +8,7 @@ use holdfast_dataplane::ipsec::Mode;
 use holdfast_protocol::Group;
 use holdfast_runtime::table::forwarding::ipsec_holder::{HOLDER_GROUP, tiers};
 
-use super::SharedState;
+use super::ControlPlaneState;
 
 /// Why a LAC's tunnel is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,7 +23,7 @@ pub(super) enum Refusal {
 
 impl Refusal {
     /// The text of the StopCCN.
-    pub(super) const fn answer(self) -> &'static str {
+    pub(super) const fn stop_ccn_text(self) -> &'static str {
         match self {
             Self::Unprotected => "IPsec is required",
             Self::OldMember | Self::NotHolder => "IPsec is temporarily unavailable",
@@ -44,13 +44,13 @@ impl Refusal {
 }
 
 /// Whether all members enforce IPsec.
-pub(super) fn is_supported(shared: &SharedState) -> bool {
+pub(super) fn is_supported(shared: &ControlPlaneState) -> bool {
     shared.table.published().version() >= IPSEC_FROM
 }
 
 /// The mode of a LAC's new tunnel. The packet threads have already enforced it on the SCCRQ.
 pub(super) fn admit(
-    shared: &SharedState,
+    shared: &ControlPlaneState,
     config: &Config,
     profile: &str,
     (from, to): (SocketAddr, SocketAddr),
@@ -68,7 +68,11 @@ pub(super) fn admit(
 }
 
 /// Returns the groups that a new tunnel may use, in tiers of decreasing preference.
-pub(super) fn preferred_groups(shared: &SharedState, mode: Option<Mode>, own: Vec<Group>) -> Vec<Vec<Group>> {
+pub(super) fn preferred_groups(
+    shared: &ControlPlaneState,
+    mode: Option<Mode>,
+    own: Vec<Group>,
+) -> Vec<Vec<Group>> {
     match mode {
         // Use as few groups as possible. They must stay on the node that holds the IPsec addresses, so many
         // would unbalance the cluster.

@@ -13,14 +13,14 @@ use holdfast_protocol::{SessionIds, TunnelId};
 use super::{ShardContext, session};
 
 /// How many frames the packet thread gets at once. It then has `PAUSE` to send them.
-const PORTION: usize = 256;
+const BATCH_SIZE: usize = 256;
 const PAUSE: Duration = Duration::from_millis(1);
 
 /// A Terminate-Request with an empty Data field (RFC 1661 §5.5).
 const TERMINATE: [u8; 4] = [code::TERMINATE_REQUEST, 0, 0, 4];
 
 /// Sends one subscriber a Terminate-Request, if the link is open.
-pub fn to(shard: &ShardContext, ids: SessionIds) {
+pub fn send_terminate_request(shard: &ShardContext, ids: SessionIds) {
     let facts = shard.shared.directory.session(ids.0, ids.1);
     if facts.is_some_and(|facts| facts.row.is_open() && !facts.row.is_ethernet()) {
         session::send(shard, ids, frame::encode(protocol::LCP, &TERMINATE));
@@ -29,7 +29,7 @@ pub fn to(shard: &ShardContext, ids: SessionIds) {
 
 /// A tunnel that is being closed, and the subscribers that still need a Terminate-Request.
 #[derive(Debug)]
-pub struct Goodbye {
+pub struct TunnelTeardown {
     sessions: std::vec::IntoIter<SessionIds>,
     /// The result code for the StopCCN.
     pub(super) result: ResultCode,
@@ -37,7 +37,7 @@ pub struct Goodbye {
     pub(super) cause: u32,
 }
 
-impl Goodbye {
+impl TunnelTeardown {
     pub(super) fn new(shard: &ShardContext, tunnel: TunnelId, result: ResultCode, cause: u32) -> Self {
         Self {
             sessions: shard.sessions_of(tunnel).into_iter(),
@@ -47,11 +47,11 @@ impl Goodbye {
     }
 
     /// Sends the next batch of Terminate-Requests. Returns the pause before the following batch, if there is one.
-    pub(super) fn send_portion(&mut self, shard: &ShardContext) -> Option<Duration> {
+    pub(super) fn send_batch(&mut self, shard: &ShardContext) -> Option<Duration> {
         self.sessions
             .by_ref()
-            .take(PORTION)
-            .for_each(|ids| to(shard, ids));
+            .take(BATCH_SIZE)
+            .for_each(|ids| send_terminate_request(shard, ids));
         (self.sessions.len() > 0).then_some(PAUSE)
     }
 }

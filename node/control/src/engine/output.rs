@@ -4,16 +4,16 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_aaa::radius::client::Ask;
+use holdfast_aaa::radius::client::RadiusRequest;
 use holdfast_io::PppRoute;
 use holdfast_protocol::{SessionIds, TunnelId};
-use holdfast_runtime::radius_sockets::Taker;
+use holdfast_runtime::radius_sockets::OutcomeCallback;
 
 use super::{SessionInput, TunnelInput};
 
 /// An input for a tunnel or a session of the same shard.
 #[derive(Debug)]
-pub enum Mail {
+pub enum ActorMessage {
     /// For a tunnel.
     Tunnel(TunnelId, TunnelInput),
     /// For a session.
@@ -31,11 +31,11 @@ pub enum Output {
     /// Deliver no further messages to this session actor. It still handles those in its mailbox.
     StopSession(SessionIds),
     /// Deliver this message even to a full mailbox. The sender limits the number of such messages.
-    Deliver(Mail),
+    Deliver(ActorMessage),
     /// Deliver this unless the mailbox is full. The peer retransmits what is dropped.
-    Offer(Mail),
+    Offer(ActorMessage),
     /// Deliver this to the actor that has just run, after a delay, unless that actor restarts first.
-    Later(Duration, Mail),
+    Later(Duration, ActorMessage),
     /// Have the supervisor restart the actor that has just run. Its next input must be `Restarted`.
     Restart,
     /// Send an L2TP control message. The control channel retransmits it if it is lost.
@@ -60,7 +60,7 @@ pub enum Output {
         fresh_until: Option<Duration>,
     },
     /// Send an Access-Request, and pass the answer to the callback.
-    AskRadius(Box<Ask>, Taker),
+    AskRadius(Box<RadiusRequest>, OutcomeCallback),
     /// Answer with [`SessionInput::RadiusPending`] for the login with this number.
     InspectRadius(SessionIds, u64),
     /// Resolve a DNS name, and pass the result to [`super::handle_lookup`].

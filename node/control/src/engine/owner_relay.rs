@@ -24,17 +24,17 @@ use super::ShardContext;
 
 /// A packet that waits for its group to get an owner.
 #[derive(Debug)]
-pub struct Waiting {
+pub struct HeldPacket {
     packet: Inbound,
     /// The packet came from another node, so it must not be relayed again.
     relayed: bool,
 }
 
 /// The waiting packets of one shard.
-pub type Held = RefCell<HoldQueue<Waiting>>;
+pub type HeldPackets = RefCell<HoldQueue<HeldPacket>>;
 
 /// Relays a packet to its tunnel's owner, or holds it if the tunnel has no live owner.
-pub fn away(shard: &ShardContext, tunnel: TunnelId, packet: Inbound) {
+pub fn relay_to_owner(shard: &ShardContext, tunnel: TunnelId, packet: Inbound) {
     let published = shard.shared.table.published();
     let group = tunnel.group();
     let (owner, epoch) = (published.owner(group), published.epoch(group));
@@ -48,7 +48,7 @@ pub fn away(shard: &ShardContext, tunnel: TunnelId, packet: Inbound) {
             shard,
             tunnel,
             epoch.next(),
-            Waiting {
+            HeldPacket {
                 packet,
                 relayed: false,
             },
@@ -59,7 +59,7 @@ pub fn away(shard: &ShardContext, tunnel: TunnelId, packet: Inbound) {
 
 /// Relays an SCCRQ for which this node has no free ID, or no groups at all. A node with more free IDs is more likely to
 /// get it.
-pub fn sccrq(shard: &ShardContext, from: SocketAddr, to: SocketAddr, datagram: &[u8]) {
+pub fn relay_sccrq(shard: &ShardContext, from: SocketAddr, to: SocketAddr, datagram: &[u8]) {
     let published = shard.shared.table.published();
     let Some(members) = &shard.shared.cluster else {
         return;
@@ -70,7 +70,7 @@ pub fn sccrq(shard: &ShardContext, from: SocketAddr, to: SocketAddr, datagram: &
     };
     let groups: Vec<Group> = Group::all().filter(is_others).collect();
     let now_ms = shard.now().table_ms;
-    match free_for(&shard.shared.directory, &groups, now_ms, from, datagram)
+    match free_id_for_sccrq(&shard.shared.directory, &groups, now_ms, from, datagram)
         .map(|id| published.owner(id.group()))
     {
         Some(owner) => {
@@ -88,7 +88,7 @@ pub fn sccrq(shard: &ShardContext, from: SocketAddr, to: SocketAddr, datagram: &
 
 /// A free ID in these groups, whose owner gets the SCCRQ. A retransmission goes to the same node, which recognizes it.
 /// Another node would start a second tunnel, which the table rejects.
-fn free_for(
+fn free_id_for_sccrq(
     directory: &Directory,
     groups: &[Group],
     now_ms: u64,
@@ -114,7 +114,7 @@ fn send(shard: &ShardContext, cluster: &dyn ClusterView, owner: NodeId, epoch: E
 }
 
 /// Receives a packet that another node has relayed under `epoch`. Returns the packet if this node must handle it now.
-pub fn taken_in(shard: &ShardContext, epoch: Epoch, packet: Inbound) -> Option<Inbound> {
+pub fn receive_relayed(shard: &ShardContext, epoch: Epoch, packet: Inbound) -> Option<Inbound> {
     let metrics = &shard.shared.metrics;
     metrics.count(Counter::RelaysReceived);
     let published = shard.shared.table.published();
@@ -122,7 +122,7 @@ pub fn taken_in(shard: &ShardContext, epoch: Epoch, packet: Inbound) -> Option<I
         return Some(packet);
     };
     if is_for_next_owner(shard, tunnel, &packet) {
-        keep_for_next_owner(shard, tunnel, packet);
+        hold_for_next_owner(shard, tunnel, packet);
         return None;
     }
     if published.owns(tunnel) {
@@ -133,13 +133,13 @@ pub fn taken_in(shard: &ShardContext, epoch: Epoch, packet: Inbound) -> Option<I
             shard,
             tunnel,
             epoch,
-            Waiting {
+            HeldPacket {
                 packet,
                 relayed: true,
             },
         );
     } else if is_planted(Bug::RelayedTwice) {
-        away(shard, tunnel, packet);
+        relay_to_owner(shard, tunnel, packet);
     } else {
         // The sender will learn of the new owner from the table too.
         metrics.count(Counter::RelaysDropped);
@@ -158,10 +158,10 @@ pub fn is_for_next_owner(shard: &ShardContext, tunnel: TunnelId, packet: &Inboun
 
 /// Holds a packet until its group has a new owner, and then relays it even if it was relayed before. It cannot loop,
 /// because each hop leads to a later epoch.
-pub fn keep_for_next_owner(shard: &ShardContext, tunnel: TunnelId, packet: Inbound) {
+pub fn hold_for_next_owner(shard: &ShardContext, tunnel: TunnelId, packet: Inbound) {
     let epoch = shard.shared.table.published().epoch(tunnel.group()).next();
     let relayed = false;
-    hold(shard, tunnel, epoch, Waiting { packet, relayed });
+    hold(shard, tunnel, epoch, HeldPacket { packet, relayed });
 }
 
 /// Releases the packets that waited for a group's new owner. Returns them in order if this node is the owner, and
@@ -170,14 +170,14 @@ pub fn on_group_taken(shard: &ShardContext, group: Group) -> Vec<Inbound> {
     let published = shard.shared.table.published();
     let released = shard.held.borrow_mut().release(group, published.epoch(group));
     let mut here = Vec::new();
-    for (tunnel, Waiting { packet, relayed }) in released {
+    for (tunnel, HeldPacket { packet, relayed }) in released {
         if published.owns(tunnel) {
             shard.shared.metrics.count(Counter::RelaysReplayed);
             here.push(packet);
         } else if relayed {
             shard.shared.metrics.count(Counter::RelaysDropped);
         } else {
-            away(shard, tunnel, packet);
+            relay_to_owner(shard, tunnel, packet);
         }
     }
     here
@@ -191,8 +191,8 @@ pub fn expire(shard: &ShardContext) {
     }
 }
 
-fn hold(shard: &ShardContext, tunnel: TunnelId, epoch: Epoch, waiting: Waiting) {
-    if is_of_unfinished_ppp(shard, &waiting.packet) || is_probe_reply(&waiting.packet) {
+fn hold(shard: &ShardContext, tunnel: TunnelId, epoch: Epoch, waiting: HeldPacket) {
+    if is_negotiation_frame(shard, &waiting.packet) || is_probe_reply(&waiting.packet) {
         return shard.shared.metrics.count(Counter::RelaysDropped);
     }
     let now = shard.now().monotonic;
@@ -216,17 +216,17 @@ fn is_probe_reply(packet: &Inbound) -> bool {
 /// Whether the packet is a frame of an unfinished PPP negotiation. Such a frame is not held, because a
 /// Configure-Request replayed a second later would renegotiate a link that has opened since. The sender's restart timer
 /// repeats it.
-fn is_of_unfinished_ppp(shard: &ShardContext, packet: &Inbound) -> bool {
+fn is_negotiation_frame(shard: &ShardContext, packet: &Inbound) -> bool {
     let Inbound::Ppp { tunnel, session, .. } = packet else {
         return false;
     };
     let known = shard.shared.directory.session(*tunnel, *session);
-    known.is_none_or(|facts| is_unfinished(&facts.row))
+    known.is_none_or(|facts| is_negotiating(&facts.row))
 }
 
 /// Whether PPP has started but is not open. PPP has not started while the ICCN is held, usually ahead of the client's
 /// first frame.
-fn is_unfinished(row: &SessionRow) -> bool {
+fn is_negotiating(row: &SessionRow) -> bool {
     match row.state() {
         SessionState::WaitConnect => false,
         SessionState::Connected => session_kind::is_connecting(row),
@@ -282,11 +282,11 @@ mod tests {
 
     /// The choice is stable even while neighbouring IDs are being allocated.
     #[test]
-    fn a_request_that_comes_again_goes_to_the_same_node_and_others_to_all() {
+    fn sccrqs_are_spread_over_nodes_and_retransmissions_go_to_the_same() {
         let (directory, groups) = (Directory::new(1), [Group::new(3), Group::new(200)]);
         let node = |port: u16| {
             let from = SocketAddr::from(([10, 0, 0, 1], port));
-            let id = free_for(&directory, &groups, 0, from, b"SCCRQ").expect("some are free");
+            let id = free_id_for_sccrq(&directory, &groups, 0, from, b"SCCRQ").expect("some are free");
             directory.ids().take(id, 0);
             id.group()
         };
@@ -301,12 +301,12 @@ mod tests {
     }
 
     #[test]
-    fn a_first_frame_waits_with_its_call_and_one_of_an_open_link_too() {
+    fn only_a_connected_call_without_open_ppp_is_negotiating() {
         let mut row = SessionRow::default();
         row.set_state(SessionState::WaitConnect);
-        assert!(!is_unfinished(&row));
+        assert!(!is_negotiating(&row));
         row.set_state(SessionState::Connected);
-        assert!(is_unfinished(&row));
+        assert!(is_negotiating(&row));
         let ncps = vec![NcpRow {
             open: true,
             ..NcpRow::default()
@@ -315,6 +315,6 @@ mod tests {
             ncps,
             ..PppRow::default()
         });
-        assert!(!is_unfinished(&row));
+        assert!(!is_negotiating(&row));
     }
 }

@@ -1,8 +1,10 @@
-//! Ethernet pseudowires: which node opens them, and how their sessions follow the configuration and the trunks.
+//! Ethernet pseudowires: which node opens them, and how their sessions follow the configuration and the
+//! trunks.
 //!
-//! All pseudowires of a peer share a control connection, whichever end has opened it. If there is none, the owner of the
-//! group into which the peer's address hashes dials. The owner of the connection requests the sessions. A static pseudowire
-//! has a tunnel of its own, which the owner of the group into which its name hashes creates.
+//! All pseudowires of a peer share a control connection, whichever end has opened it. If there is none, the
+//! owner of the group into which the peer's address hashes dials. The owner of the connection requests the
+//! sessions. A static pseudowire has a tunnel of its own, which the owner of the group into which its name
+//! hashes creates.
 
 mod policy;
 
@@ -15,24 +17,24 @@ use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{TunnelState, Why};
 use holdfast_config::{Config, PseudowireConfig, Signalling};
 use holdfast_dataplane::header;
-use holdfast_lns::dialling::redial_backoff::Patience;
+use holdfast_lns::dialling::redial_backoff::RedialBackoff;
 use holdfast_lns::rows::ethernet::{self, STATIC_PREFIX};
 use holdfast_protocol::{SessionIds, TunnelId};
-use holdfast_runtime::messages::TunnelOrder;
+use holdfast_runtime::messages::TunnelCommand;
 use holdfast_runtime::table::indexes::directory::TunnelFacts;
 
 use super::dialler::{self, Target};
-use super::sites::{is_here, is_looked_after_by};
-use super::{ShardContext, SharedState, v3};
+use super::sites::{is_responsible_for, runs_on_shard};
+use super::{ControlPlaneState, ShardContext, v3};
 pub(super) use policy::ConfiguredCircuits;
 use policy::{circuit, lac_of, refusal};
 
 /// How often pseudowires without a session are checked.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Sessions are compared with the configuration after each change, and at this interval in case a command was
 /// lost.
-const COMPARE: Duration = Duration::from_secs(5);
+const RECONCILE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// One shard's timers and redial backoffs for pseudowires. This state is not replicated, so a new owner
 /// starts without it.
@@ -42,37 +44,42 @@ pub struct Pseudowires {
     next_comparison: Duration,
     /// The configuration and the circuit index's change counter at the last comparison.
     compared: (Weak<Config>, u64),
-    tunnels: BTreeMap<IpAddr, Patience>,
-    sessions: BTreeMap<String, Patience>,
+    tunnels: BTreeMap<IpAddr, RedialBackoff>,
+    sessions: BTreeMap<String, RedialBackoff>,
 }
 
 /// If a check is due, opens the pseudowires that this shard is responsible for, and updates or clears its
 /// sessions.
-pub fn look(shard: &ShardContext) {
+pub fn poll(shard: &ShardContext) {
     let (shared, now) = (&shard.shared, shard.now().monotonic);
     let mut state = shard.pseudowires.borrow_mut();
     if now < state.next_look {
         return;
     }
-    state.next_look = now + LOOK;
+    state.next_look = now + POLL_INTERVAL;
     let (config, circuits) = (shared.config.load_full(), shared.directory.circuits());
     let changes = circuits.changes();
     let is_same = state.compared.1 == changes && Weak::as_ptr(&state.compared.0) == Arc::as_ptr(&config);
     if !is_same || now >= state.next_comparison {
-        (state.compared, state.next_comparison) = ((Arc::downgrade(&config), changes), now + COMPARE);
-        state.compare(shard, &config);
+        (state.compared, state.next_comparison) =
+            ((Arc::downgrade(&config), changes), now + RECONCILE_INTERVAL);
+        state.reconcile(shard, &config);
     }
     let missing = config
         .pseudowires
         .iter()
         .filter(|wire| wire.signalling != Signalling::Answer && !circuits.has_session(&wire.name));
-    for wire in missing.filter(|wire| hindrance(shared, &config, wire).is_none()) {
+    for wire in missing.filter(|wire| blocking_reason(shared, &config, wire).is_none()) {
         state.open(shard, &config, wire);
     }
 }
 
 /// Why this node opens no session for a pseudowire.
-pub fn hindrance(shared: &SharedState, config: &Config, wire: &PseudowireConfig) -> Option<&'static str> {
+pub fn blocking_reason(
+    shared: &ControlPlaneState,
+    config: &Config,
+    wire: &PseudowireConfig,
+) -> Option<&'static str> {
     if !v3::is_supported(shared) {
         return Some("a cluster member runs an older version that does not support L2TPv3");
     }
@@ -80,8 +87,8 @@ pub fn hindrance(shared: &SharedState, config: &Config, wire: &PseudowireConfig)
 }
 
 /// The newest tunnel that can carry a pseudowire, or will once it is established.
-pub fn carrier(
-    shared: &SharedState,
+pub fn carrying_tunnel(
+    shared: &ControlPlaneState,
     config: &Config,
     wire: &PseudowireConfig,
 ) -> Option<(TunnelId, TunnelFacts)> {
@@ -96,18 +103,20 @@ pub fn carrier(
     };
     tunnels
         .filter(|(id, facts)| is_proven(facts) && !has_refused(*id, facts))
-        .filter(|(_, facts)| can_carry(config, facts, wire) && is_as_dialled(facts, wire))
+        .filter(|(_, facts)| can_carry(config, facts, wire) && matches_dial_settings(facts, wire))
         .min_by_key(|(_, facts)| facts.state != TunnelState::Established)
 }
 
 impl Pseudowires {
     fn open(&mut self, shard: &ShardContext, config: &Config, wire: &PseudowireConfig) {
         let (shared, now) = (&shard.shared, shard.now().monotonic);
-        let is_due = |patience: &mut Patience| patience.dials(now, shard.entropy.borrow_mut().next_u16());
+        let is_due =
+            |patience: &mut RedialBackoff| patience.dials(now, shard.entropy.borrow_mut().next_u16());
         let Some(peer) = wire.peer else { return };
-        match carrier(shared, config, wire) {
+        match carrying_tunnel(shared, config, wire) {
             Some((tunnel, facts)) => {
-                let is_ours = is_here(shard, tunnel) && !shared.gate.departures.is_going(tunnel.group());
+                let is_ours =
+                    runs_on_shard(shard, tunnel) && !shared.gate.departures.is_going(tunnel.group());
                 // For a static pseudowire, the backoff was already applied to its tunnel, and opening the
                 // session cannot fail.
                 if facts.state == TunnelState::Established
@@ -116,19 +125,19 @@ impl Pseudowires {
                 {
                     shared.order_tunnel(
                         tunnel,
-                        TunnelOrder::OpenCircuit(Box::new(circuit(shared, config, wire))),
+                        TunnelCommand::OpenCircuit(Box::new(circuit(shared, config, wire))),
                     );
                 }
             }
             None if wire.is_static() => {
-                if is_looked_after_by(shard, &wire.name)
+                if is_responsible_for(shard, &wire.name)
                     && is_due(self.sessions.entry(wire.name.clone()).or_default())
                 {
-                    dialler::open_static(shard, &wire.name, static_ends(config, wire, peer));
+                    dialler::open_static(shard, &wire.name, static_addresses(config, wire, peer));
                 }
             }
             None => {
-                if is_looked_after_by(shard, &peer.to_string())
+                if is_responsible_for(shard, &peer.to_string())
                     && is_due(self.tunnels.entry(peer).or_default())
                 {
                     Target::of_pseudowire(config, wire)
@@ -139,7 +148,7 @@ impl Pseudowires {
         }
     }
 
-    fn compare(&mut self, shard: &ShardContext, config: &Config) {
+    fn reconcile(&mut self, shard: &ShardContext, config: &Config) {
         let (circuits, now) = (shard.shared.directory.circuits(), shard.now().monotonic);
         let wires: BTreeMap<&str, _> = config
             .pseudowires
@@ -159,8 +168,8 @@ impl Pseudowires {
                     .directory
                     .session(ids.0, ids.1)
                     .is_some_and(|facts| facts.row.is_open());
-                if is_here(shard, ids.0)
-                    && let Some(order) = order(&shard.shared, config, *ids, wire, is_replaced)
+                if runs_on_shard(shard, ids.0)
+                    && let Some(order) = reconcile_command(&shard.shared, config, *ids, wire, is_replaced)
                 {
                     shard.shared.order_tunnel(ids.0, order);
                 }
@@ -180,14 +189,14 @@ impl Pseudowires {
 
 /// Returns the tunnel command that makes a session match `wire`. `is_replaced` means that a newer session is
 /// open (V-32).
-fn order(
-    shared: &SharedState,
+fn reconcile_command(
+    shared: &ControlPlaneState,
     config: &Config,
     (tunnel, session): SessionIds,
     wire: Option<&PseudowireConfig>,
     is_replaced: bool,
-) -> Option<TunnelOrder> {
-    let clear = |why, detail| Some(TunnelOrder::ClearCircuit(session, why, detail));
+) -> Option<TunnelCommand> {
+    let clear = |why, detail| Some(TunnelCommand::ClearCircuit(session, why, detail));
     let (carrier, facts) = (
         shared.directory.tunnel(tunnel)?,
         shared.directory.session(tunnel, session)?,
@@ -201,7 +210,7 @@ fn order(
     let (stored, requested) = (facts.row.ethernet()?, facts.row.pseudowire()?);
     let wanted = circuit(shared, config, wire);
     let is_same = can_carry(config, &carrier, wire)
-        && (!stored.is_dialled || is_as_dialled(&carrier, wire))
+        && (!stored.is_dialled || matches_dial_settings(&carrier, wire))
         && facts.row.ppp.as_ref()?.identity.as_ref()?.server_group == wanted.accounting
         && ethernet::attachment(&stored) == wire.attachment()
         && requested.kind == u32::from(wanted.wire.kind)
@@ -214,14 +223,14 @@ fn order(
     }
     let mut row = holdfast_cluster::records::SessionRow::clone(&facts.row);
     wanted.write(&mut row);
-    (row != *facts.row).then(|| TunnelOrder::UpdateCircuit(session, Box::new(wanted)))
+    (row != *facts.row).then(|| TunnelCommand::UpdateCircuit(session, Box::new(wanted)))
 }
 
 fn can_carry(config: &Config, tunnel: &TunnelFacts, wire: &PseudowireConfig) -> bool {
     match wire.peer.filter(|_| wire.is_static()) {
         Some(peer) => {
             tunnel.profile.strip_prefix(STATIC_PREFIX) == Some(&wire.name)
-                && (tunnel.local, tunnel.peer) == static_ends(config, wire, peer)
+                && (tunnel.local, tunnel.peer) == static_addresses(config, wire, peer)
         }
         None => lac_of(config, tunnel).is_some_and(|lac| wire.is_for(lac, tunnel.peer.ip())),
     }
@@ -229,7 +238,7 @@ fn can_carry(config: &Config, tunnel: &TunnelFacts, wire: &PseudowireConfig) -> 
 
 /// Returns `false` if this side has dialled the tunnel with a different transport, port or source address
 /// than the pseudowire specifies.
-fn is_as_dialled(tunnel: &TunnelFacts, wire: &PseudowireConfig) -> bool {
+fn matches_dial_settings(tunnel: &TunnelFacts, wire: &PseudowireConfig) -> bool {
     let has_ends = || {
         header::transport(&tunnel.peer) == wire.transport()
             && tunnel.dialled_address().port() == wire.peer_port
@@ -240,8 +249,12 @@ fn is_as_dialled(tunnel: &TunnelFacts, wire: &PseudowireConfig) -> bool {
     wire.signalling != Signalling::Dial || tunnel.initiator == Initiator::Peer || has_ends()
 }
 
-fn static_ends(config: &Config, wire: &PseudowireConfig, peer: IpAddr) -> (Option<SocketAddr>, SocketAddr) {
-    dialler::ends(
+fn static_addresses(
+    config: &Config,
+    wire: &PseudowireConfig,
+    peer: IpAddr,
+) -> (Option<SocketAddr>, SocketAddr) {
+    dialler::tunnel_addresses(
         config,
         wire.source,
         SocketAddr::new(peer, wire.peer_port),

@@ -7,22 +7,22 @@
 use std::collections::BTreeMap;
 
 use holdfast_protocol::TunnelId;
-use holdfast_runtime::messages::Image;
+use holdfast_runtime::messages::TunnelSnapshot;
 
 /// The restore budget for one turn of 10 ms, in sessions. Tunnels that get a message are exempt.
 const SESSIONS_PER_TURN: usize = 512;
 
 /// The tunnels of a shard that are waiting to be restored.
 #[derive(Debug, Default)]
-pub(super) struct Takeover {
-    waiting: BTreeMap<TunnelId, Box<Image>>,
+pub(super) struct RestoreQueue {
+    waiting: BTreeMap<TunnelId, Box<TunnelSnapshot>>,
     sessions_in_turn: usize,
 }
 
-impl Takeover {
+impl RestoreQueue {
     /// Queues a tunnel, or returns it if it must be restored now. A new tunnel has no sessions and never
     /// waits.
-    pub(super) fn offer(&mut self, id: TunnelId, image: Box<Image>) -> Option<Box<Image>> {
+    pub(super) fn offer(&mut self, id: TunnelId, image: Box<TunnelSnapshot>) -> Option<Box<TunnelSnapshot>> {
         if self.sessions_in_turn >= SESSIONS_PER_TURN && !image.sessions.is_empty() {
             return self.waiting.insert(id, image).and(None);
         }
@@ -31,7 +31,7 @@ impl Takeover {
     }
 
     /// Removes and returns a queued tunnel.
-    pub(super) fn take(&mut self, id: TunnelId) -> Option<Box<Image>> {
+    pub(super) fn take(&mut self, id: TunnelId) -> Option<Box<TunnelSnapshot>> {
         self.waiting.remove(&id)
     }
 
@@ -44,7 +44,7 @@ impl Takeover {
     }
 
     /// Begins a turn, and returns the tunnels that are restored in it.
-    pub(super) fn take_due(&mut self) -> Vec<(TunnelId, Box<Image>)> {
+    pub(super) fn take_due(&mut self) -> Vec<(TunnelId, Box<TunnelSnapshot>)> {
         self.sessions_in_turn = 0;
         let mut due = Vec::new();
         while self.sessions_in_turn < SESSIONS_PER_TURN
@@ -66,8 +66,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_large_takeover_is_spread_over_turns_and_holds_up_no_new_tunnel() {
-        let (mut takeover, id) = (Takeover::default(), |id| TunnelId::new(id).expect("not zero"));
+    fn large_failover_is_spread_over_turns_and_delays_no_new_tunnel() {
+        let (mut takeover, id) = (RestoreQueue::default(), |id| TunnelId::new(id).expect("not zero"));
         let half = SESSIONS_PER_TURN / 2;
         let at_once = [
             (1, half),
@@ -79,7 +79,7 @@ mod tests {
             (7, half),
         ]
         .map(|(number, sessions)| {
-            let image = Image {
+            let image = TunnelSnapshot {
                 row: Arc::default(),
                 sessions: vec![Arc::default(); sessions],
                 life: Life::new(1),

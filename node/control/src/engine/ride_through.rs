@@ -1,5 +1,5 @@
-//! A shard's part of [ride-through](holdfast_lns::ride_through): it acknowledges control messages of any tunnel without the
-//! session table's thread, and pauses its own tunnels meanwhile.
+//! A shard's part of [ride-through](holdfast_lns::ride_through): it acknowledges control messages of any
+//! tunnel without the session table's thread, and pauses its own tunnels meanwhile.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use holdfast_protocol::{Acknowledger, TunnelId};
 use holdfast_runtime::table::indexes::directory::TunnelFacts;
 use holdfast_telemetry::metrics::{Counter, Limit};
 
-use super::{Output, ShardContext, SharedState, TimerKey, trace_events, v3};
+use super::{ControlPlaneState, Output, ShardContext, TimerKey, trace_events, v3};
 
 /// Messages of one tunnel that are acknowledged per second. The peer retransmits the others.
 pub const REPLIES_PER_SECOND_MAX: u16 = 1_000;
@@ -42,7 +42,7 @@ impl ShardContext {
 }
 
 /// Updates the shard's copy, and wakes the tunnels when a pause or an outage has ended.
-pub(super) fn follow(shard: &ShardContext) {
+pub(super) fn refresh_state(shard: &ShardContext) {
     let (node, now) = (&shard.shared.table.published().ride_through, shard.now());
     let (decision, outage) = (node.decision(), node.recent_outage(now.elapsed_ms));
     let mut state = shard.ride_through.borrow_mut();
@@ -67,9 +67,9 @@ pub(super) fn follow(shard: &ShardContext) {
 
 /// Acknowledges a control message if this node rides through. Returns whether the message must be discarded. The packet
 /// thread has already checked its source address, port and IPsec mode.
-pub(super) fn discards(shard: &ShardContext, packet: &Inbound) -> bool {
+pub(super) fn acknowledge_and_discard(shard: &ShardContext, packet: &Inbound) -> bool {
     match packet {
-        Inbound::Relayed { message, .. } => discards(shard, message),
+        Inbound::Relayed { message, .. } => acknowledge_and_discard(shard, message),
         Inbound::Control { tunnel, datagram, .. } if is_riding(shard) => {
             TunnelId::new(*tunnel).is_some_and(|tunnel| acknowledge(shard, tunnel, datagram))
         }
@@ -96,7 +96,7 @@ fn acknowledge(shard: &ShardContext, tunnel: TunnelId, datagram: &[u8]) -> bool 
     let Some(facts) = shared
         .directory
         .tunnel(tunnel)
-        .filter(|facts| is_protected(shared, tunnel, facts))
+        .filter(|facts| should_keep_alive(shared, tunnel, facts))
     else {
         return false;
     };
@@ -119,7 +119,7 @@ fn acknowledge(shard: &ShardContext, tunnel: TunnelId, datagram: &[u8]) -> bool 
     }
     *sent += 1;
     shared.metrics.count(Counter::RideThroughDiscarded);
-    trace_events::discarded(shared, tunnel, datagram);
+    trace_events::trace_discarded(shared, tunnel, datagram);
     for datagram in replies {
         let (local, peer) = (facts.local, facts.peer);
         shard.emit(Output::Control {
@@ -134,14 +134,14 @@ fn acknowledge(shard: &ShardContext, tunnel: TunnelId, datagram: &[u8]) -> bool 
 
 /// Returns whether ride-through keeps this tunnel alive. A LAC's tunnel without subscribers is left to time
 /// out, so that the LAC tries another LNS.
-fn is_protected(shared: &SharedState, tunnel: TunnelId, facts: &TunnelFacts) -> bool {
+fn should_keep_alive(shared: &ControlPlaneState, tunnel: TunnelId, facts: &TunnelFacts) -> bool {
     facts.state == TunnelState::Established
         && shared.directory.undecodable().of_tunnel(tunnel).is_none()
         && (facts.initiator == Initiator::Local || shared.directory.census().has_online(tunnel))
 }
 
 fn replies(
-    shared: &SharedState,
+    shared: &ControlPlaneState,
     responder: &mut Responder,
     tunnel: TunnelId,
     facts: &TunnelFacts,

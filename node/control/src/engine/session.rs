@@ -13,10 +13,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_aaa::radius::client::Discarded;
+use holdfast_aaa::radius::client::DiscardedReply;
 use holdfast_cluster::records::SessionRow;
 use holdfast_dataplane::{SessionShared, TunnelShared, path_mtu};
-use holdfast_lns::admission::login_throttle::Call;
+use holdfast_lns::admission::login_throttle::ActiveCallGuard;
 use holdfast_lns::rows::mppe;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::session::{Command, Session};
@@ -27,23 +27,23 @@ use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_ppp::Cause;
 use holdfast_protocol::message::Proxy;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
-use holdfast_runtime::messages::SessionOrder;
+use holdfast_runtime::messages::SessionCommand;
 use holdfast_runtime::table::online_log;
 use holdfast_telemetry::metrics::{Counter, Limit};
 use holdfast_telemetry::throttled;
 
 use self::login::Login;
-use self::switching::Onwards;
+use self::switching::SwitchedSession;
 use super::login::{authorization, prefixes, subscriber_redial};
-use super::setup_pacing::Start;
-use super::supervision::{PanicHistory, contain};
-use super::trace_events::{Said, Traced};
+use super::setup_pacing::SessionStart;
+use super::supervision::{PanicHistory, catch_panic};
+use super::trace_events::{SessionEvent, TraceBuffer};
 use super::{Output, ShardContext, TimerKey, TunnelInput, sites};
 
 const LOG_TARGET: &str = "holdfast::actors::session";
 
 /// While this node has no lease, a session's timers are postponed by this much.
-const MUTE_RETRY: Duration = Duration::from_millis(100);
+const NO_LEASE_RETRY: Duration = Duration::from_millis(100);
 /// The longer postponement during an outage, in which the timers of all sessions become due and would keep
 /// the shard busy.
 const PAUSED_RETRY: Duration = Duration::from_secs(5);
@@ -72,15 +72,15 @@ pub enum SessionInput {
     LoginTimer(u64),
     /// The login with this number still waits for RADIUS. The second field is the last reply that failed verification,
     /// if any.
-    RadiusPending(u64, Option<Discarded>),
+    RadiusPending(u64, Option<DiscardedReply>),
     /// IPCP or IPV6CP should have finished by now.
     NcpOverdue,
     /// A command from the tunnel, an operator or another part of the node.
-    Order(SessionOrder),
+    Order(SessionCommand),
 }
 
-impl From<SessionOrder> for SessionInput {
-    fn from(order: SessionOrder) -> Self {
+impl From<SessionCommand> for SessionInput {
+    fn from(order: SessionCommand) -> Self {
         Self::Order(order)
     }
 }
@@ -96,7 +96,7 @@ pub struct SessionEngine {
     /// The authentication that the core waits for.
     login: Option<Box<Login>>,
     /// The call's entry in the line's redial limit, from the first login on.
-    call: Option<Call>,
+    call: Option<ActiveCallGuard>,
     shared: Option<Arc<SessionShared>>,
     /// The path MTU to the LAC, and the bytes that the headers need.
     path: Option<(Arc<TunnelShared>, u16)>,
@@ -108,7 +108,7 @@ pub struct SessionEngine {
     panics: PanicHistory,
     /// How many changes the table has rejected since it last accepted one.
     refusals: u32,
-    traced: Traced,
+    traced: TraceBuffer,
     /// Whether a new core must announce itself to the tunnel, which ignores this session's rows after a
     /// rejection until then.
     begins_anew: bool,
@@ -119,11 +119,11 @@ pub struct SessionEngine {
     /// The session is being ended because of its expiry date.
     has_expired: bool,
     /// Set if the session is switched to another LNS, or the search for one is running.
-    passed_on: Option<Box<Onwards>>,
+    passed_on: Option<Box<SwitchedSession>>,
 }
 
-/// Restores a session from its row, and has an actor started for it if it has none. `is_new` means that its call has just
-/// been connected.
+/// Restores a session from its row, and has an actor started for it if it has none. `is_new` means that its
+/// call has just been connected.
 pub(super) fn start(
     shard: &ShardContext,
     ids: SessionIds,
@@ -131,7 +131,7 @@ pub(super) fn start(
     proxy: Option<Box<Proxy>>,
     is_new: bool,
 ) {
-    let (start, mut starts) = (Start { row, proxy, is_new }, shard.starts.borrow_mut());
+    let (start, mut starts) = (SessionStart { row, proxy, is_new }, shard.starts.borrow_mut());
     if starts.take(ids).is_none() && !shard.sessions.borrow_mut().insert(ids) {
         drop(starts);
         return restore(shard, ids, start);
@@ -153,17 +153,17 @@ pub(super) fn start_due(shard: &ShardContext, now: Duration) {
         .for_each(|(ids, start)| start_actor(shard, ids, start));
 }
 
-pub(super) fn start_actor(shard: &ShardContext, ids: SessionIds, start: Start) {
+pub(super) fn start_actor(shard: &ShardContext, ids: SessionIds, start: SessionStart) {
     shard.emit(Output::StartSession(ids));
     restore(shard, ids, start);
 }
 
-fn restore(shard: &ShardContext, ids: SessionIds, Start { row, proxy, is_new }: Start) {
-    shard.tell_session(ids, SessionInput::Restore { row, proxy, is_new });
+fn restore(shard: &ShardContext, ids: SessionIds, SessionStart { row, proxy, is_new }: SessionStart) {
+    shard.send_to_session(ids, SessionInput::Restore { row, proxy, is_new });
     let early = shard.early.borrow_mut().take(shard.now().monotonic, ids);
     // Frames that were meant for a former owner would disturb the new negotiation.
     for frame in early.into_iter().filter(|_| is_new) {
-        shard.tell_session(ids, SessionInput::Frame(frame));
+        shard.send_to_session(ids, SessionInput::Frame(frame));
     }
 }
 
@@ -221,7 +221,7 @@ impl SessionEngine {
             heard: None,
             panics: PanicHistory::default(),
             refusals: 0,
-            traced: Traced::default(),
+            traced: TraceBuffer::default(),
             begins_anew: false,
             given_up: false,
             is_stuck_in_ncp: false,
@@ -237,9 +237,9 @@ impl SessionEngine {
             SessionInput::Recover(row) if self.core.is_none() => self.restore(row, None, false),
             SessionInput::Recover(_) => {}
             SessionInput::Restarted => self.on_restarted(),
-            SessionInput::Frame(frame) if self.passed_on.is_some() => self.keep_onward(frame),
+            SessionInput::Frame(frame) if self.passed_on.is_some() => self.on_switched_frame(frame),
             SessionInput::Frame(frame) => {
-                self.trace(|| Said::Came(&frame));
+                self.trace(|| SessionEvent::Came(&frame));
                 // If the frame was relayed, no packet thread of this node has seen it.
                 if let Some(shared) = self
                     .shared
@@ -248,7 +248,7 @@ impl SessionEngine {
                 {
                     shared.note_received(self.shard.now().monotonic.as_millis() as u64);
                 }
-                let complained = self.shared.as_ref().filter(|_| mppe::is_complaint(&frame));
+                let complained = self.shared.as_ref().filter(|_| mppe::is_decryption_error(&frame));
                 let sent = complained.map(|shared| shared.totals().sent_packets);
                 self.run(|core, now| {
                     core.handle_input(now, &frame);
@@ -261,7 +261,7 @@ impl SessionEngine {
             SessionInput::LoginTimer(number) => self.on_login_timer(number),
             SessionInput::RadiusPending(number, discarded) => self.on_radius_pending(number, discarded),
             SessionInput::NcpOverdue => self.on_ncp_overdue(),
-            SessionInput::Order(order) => self.on_order(order),
+            SessionInput::Order(order) => self.on_session_command(order),
         }
     }
 
@@ -274,10 +274,10 @@ impl SessionEngine {
     pub fn run(&mut self, work: impl FnOnce(&mut Session, Now)) {
         let Some(mut core) = self.core.take() else { return };
         let now = self.shard.now();
-        let carried = self.carried();
+        let carried = self.max_packet_size();
         let reported_until = self.shard.shared.traffic_reported_until();
-        let ((data, traffic), heard) = (self.new_data(core.row()), self.newly_heard());
-        let survived = contain(|| {
+        let ((data, traffic), heard) = (self.poll_traffic(core.row()), self.poll_last_received());
+        let survived = catch_panic(|| {
             core.set_carried(carried);
             core.note_reports(reported_until);
             if let Some(at) = heard {
@@ -299,25 +299,25 @@ impl SessionEngine {
         };
         self.panics.handled();
         self.core = Some(core);
-        self.wake_for(deadline);
+        self.wake_at_or_expiry(deadline);
         for command in commands {
-            self.carry_out(command);
+            self.execute_command(command);
         }
     }
 
     /// The largest packet for the subscriber that this node may send, regardless of the subscriber's MRU.
-    fn carried(&self) -> u16 {
+    fn max_packet_size(&self) -> u16 {
         let room = self
             .path
             .as_ref()
             .map_or(path_mtu::UNLIMITED, |(tunnel, overhead)| {
-                path_mtu::room(tunnel.path_mtu(), *overhead)
+                path_mtu::inner_mtu(tunnel.path_mtu(), *overhead)
             });
         room.min(self.shard.shared.config.load().ppp.mtu)
     }
 
     /// Whether the subscriber has sent data since the last call, and whether there was traffic in either direction.
-    fn new_data(&mut self, row: &SessionRow) -> (bool, bool) {
+    fn poll_traffic(&mut self, row: &SessionRow) -> (bool, bool) {
         let Some(shared) = self.shared.as_ref().filter(|_| row.ppp.is_some()) else {
             return (false, false);
         };
@@ -340,7 +340,7 @@ impl SessionEngine {
 
     /// When the subscriber's last frame arrived, if that has changed since the last call. The packet threads answer
     /// echoes without the core.
-    fn newly_heard(&mut self) -> Option<Duration> {
+    fn poll_last_received(&mut self) -> Option<Duration> {
         let heard = self.shared.as_ref()?.last_received();
         let before = std::mem::replace(&mut self.heard, heard);
         heard.filter(|_| before != heard)
@@ -363,24 +363,24 @@ impl SessionEngine {
         }
     }
 
-    fn carry_out(&mut self, command: Command) {
+    fn execute_command(&mut self, command: Command) {
         match command {
             Command::SendFrame(frame) => {
-                self.trace(|| Said::Sent(&frame));
+                self.trace(|| SessionEvent::Sent(&frame));
                 send(&self.shard, self.ids(), frame);
             }
             Command::Authenticate { serial, request } => self.authenticate(serial, request),
-            Command::StillThere => subscriber_redial::tell_all(&self.shard.shared, self.ids()),
+            Command::StillThere => subscriber_redial::broadcast_liveness(&self.shard.shared, self.ids()),
             Command::Request(request) => self.request(request),
             Command::Online => self.on_online(),
             Command::Renegotiated => self.shard.shared.metrics.count(Counter::Renegotiations),
             Command::Ended(cause) => {
                 let reason = self.core.as_ref().map(|core| core.reason(cause));
                 let reason = reason.unwrap_or_default();
-                if disconnect_reasons::is_of_mppe(reason.why(), &reason.detail) {
+                if disconnect_reasons::is_mppe_failure(reason.why(), &reason.detail) {
                     self.shard.shared.metrics.count(Counter::MppeFailed);
                 }
-                self.trace(|| Said::over(&reason));
+                self.trace(|| SessionEvent::over(&reason));
                 self.on_ended(cause);
             }
             Command::Count(counter) => self.shard.shared.metrics.count(ppp_counter(counter)),
@@ -405,7 +405,7 @@ impl SessionEngine {
             self.request(SessionRequest::Refused(None));
         }
         self.shard.shared.metrics.count(Counter::SessionsOpened);
-        self.trace(|| Said::Words("the session is online".to_owned()));
+        self.trace(|| SessionEvent::Words("the session is online".to_owned()));
         let Some(core) = &self.core else { return };
         if core.row().ppp.as_ref().is_some_and(mppe::is_on) {
             self.shard.shared.metrics.count(Counter::MppeOpened);
@@ -422,7 +422,7 @@ impl SessionEngine {
 
     /// Whether this node's lease has expired, so that frames would be dropped. An echo that was never sent must not
     /// count as unanswered.
-    fn is_mute(&self) -> bool {
+    fn is_lease_expired(&self) -> bool {
         lease_end(&self.shard).is_some_and(|end| end < self.shard.now().monotonic)
     }
 
@@ -432,7 +432,7 @@ impl SessionEngine {
     }
 
     /// Reports an event to the traces of this session. Without an active trace, it only reads a flag.
-    fn trace<'a>(&mut self, said: impl FnOnce() -> Said<'a>) {
+    fn trace<'a>(&mut self, said: impl FnOnce() -> SessionEvent<'a>) {
         let shared = &self.shard.shared;
         if !shared.table.published().tracer.is_active() {
             return;
@@ -470,8 +470,8 @@ impl SessionEngine {
         (self.tunnel, self.id)
     }
 
-    fn tell_tunnel(&self, input: impl Into<TunnelInput>) {
-        self.shard.tell_tunnel(self.tunnel, input);
+    fn send_to_tunnel(&self, input: impl Into<TunnelInput>) {
+        self.shard.send_to_tunnel(self.tunnel, input);
     }
 
     fn request(&self, request: SessionRequest) {
@@ -479,14 +479,14 @@ impl SessionEngine {
             if is_planted(Bug::LeavingOpenNotCommitted) && !row.is_open() {
                 return self
                     .shard
-                    .tell_session(self.ids(), SessionOrder::Accepted(*serial));
+                    .send_to_session(self.ids(), SessionCommand::Accepted(*serial));
             }
             if is_planted(Bug::ConfigureAckEarly) && row.is_open() {
                 self.shard
-                    .tell_session(self.ids(), SessionOrder::Accepted(*serial));
+                    .send_to_session(self.ids(), SessionCommand::Accepted(*serial));
             }
         }
-        self.tell_tunnel(TunnelInput::Request(self.id, request));
+        self.send_to_tunnel(TunnelInput::Request(self.id, request));
     }
 
     fn wake_at(&self, deadline: Option<Duration>) {
@@ -495,7 +495,7 @@ impl SessionEngine {
     }
 
     /// Sets the session's timer to `deadline`, or earlier if the expiry date must be checked first.
-    fn wake_for(&self, deadline: Option<Duration>) {
+    fn wake_at_or_expiry(&self, deadline: Option<Duration>) {
         let expiry = self.expiry_wait().map(|wait| self.shard.now().monotonic + wait);
         self.wake_at(deadline.into_iter().chain(expiry).min());
     }
@@ -503,20 +503,20 @@ impl SessionEngine {
     fn on_wake(&mut self) {
         match () {
             () if self.passed_on.is_some() && self.is_past_expiry() => self.expire(),
-            () if self.passed_on.is_some() => self.look_onward(),
+            () if self.passed_on.is_some() => self.on_switching_timeout(),
             () if self.core.is_none() => self.ask_for_row(),
             () if self.shard.is_paused() => self.wake_at(Some(self.shard.now().monotonic + PAUSED_RETRY)),
-            () if self.is_mute() => self.wake_at(Some(self.shard.now().monotonic + MUTE_RETRY)),
+            () if self.is_lease_expired() => self.wake_at(Some(self.shard.now().monotonic + NO_LEASE_RETRY)),
             () if self.is_past_expiry() => self.expire(),
             () => self.run(|core, now| core.handle_timeout(now)),
         }
     }
 
-    fn on_order(&mut self, order: SessionOrder) {
+    fn on_session_command(&mut self, order: SessionCommand) {
         let is_switched = self.passed_on.is_some();
         match order {
-            SessionOrder::Onwards(told) => self.on_onwards(*told),
-            SessionOrder::Accepted(serial) => {
+            SessionCommand::Onwards(told) => self.on_outbound_call_result(*told),
+            SessionCommand::Accepted(serial) => {
                 self.run(|core, now| core.handle_accepted(now, serial));
                 self.share_row();
                 self.refusals = 0;
@@ -525,24 +525,24 @@ impl SessionEngine {
                     self.set_timer();
                 }
             }
-            SessionOrder::Judged(answered) => self.on_radius_answer(&answered),
-            SessionOrder::EarlierStop { login, is_pending } => self.on_earlier_stop(login, is_pending),
-            SessionOrder::Refused(refused) => self.on_refused(*refused),
-            SessionOrder::ReserveSequence if is_switched => self.reserve_numbers(),
-            SessionOrder::ReserveSequence => self.run(|core, now| core.reserve_sequence(now)),
-            SessionOrder::Checkpoint(request) => self.run(|core, now| core.store_checkpoint(now, &request)),
-            SessionOrder::Change(change) if is_switched => self.change_passed(&change),
-            SessionOrder::Change(change) => self.run(|core, now| core.change(now, &change)),
-            SessionOrder::Probe => self.run(|core, now| core.probe(now)),
-            SessionOrder::Close(why) if is_switched => self.end_passed(why),
-            SessionOrder::Close(why) => self.run(|core, now| {
+            SessionCommand::Judged(answered) => self.on_radius_answer(&answered),
+            SessionCommand::EarlierStop { login, is_pending } => self.on_earlier_stop(login, is_pending),
+            SessionCommand::Refused(refused) => self.on_refused(*refused),
+            SessionCommand::ReserveSequence if is_switched => self.reserve_switched_sequence(),
+            SessionCommand::ReserveSequence => self.run(|core, now| core.reserve_sequence(now)),
+            SessionCommand::Checkpoint(request) => self.run(|core, now| core.store_checkpoint(now, &request)),
+            SessionCommand::Change(change) if is_switched => self.change_switched(&change),
+            SessionCommand::Change(change) => self.run(|core, now| core.change(now, &change)),
+            SessionCommand::Probe => self.run(|core, now| core.probe(now)),
+            SessionCommand::Close(why) if is_switched => self.disconnect_switched(why),
+            SessionCommand::Close(why) => self.run(|core, now| {
                 core.set_radius_overdue(None);
                 core.give_reason(reason::of(why, ""));
                 core.close(now, Cause::Administrative);
             }),
             // The operator may have stopped waiting.
-            SessionOrder::Describe(answer) => _ = self.progress().map(|progress| answer.send(progress)),
-            SessionOrder::InjectPanic => self.run(|core, _| panic!("injected into session {}", core.id())),
+            SessionCommand::Describe(answer) => _ = self.progress().map(|progress| answer.send(progress)),
+            SessionCommand::InjectPanic => self.run(|core, _| panic!("injected into session {}", core.id())),
         }
     }
 }

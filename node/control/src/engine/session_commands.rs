@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use holdfast_cluster::records::{SessionRow, Why};
 use holdfast_planted_bugs::{Bug, is_planted};
-use holdfast_runtime::members::remote_session_commands::{Outcome, RemoteOrder};
-use holdfast_runtime::messages::SessionOrder;
+use holdfast_runtime::members::remote_session_commands::{Outcome, RemoteCommand};
+use holdfast_runtime::messages::SessionCommand;
 use holdfast_runtime::peers::Frame;
 
-use super::SharedState;
+use super::ControlPlaneState;
 
 /// Sends the command to the session's owner, or executes it on this node. A command can be lost, so the
 /// caller repeats it until it has an [`outcome`].
-pub fn send(shared: &SharedState, order: &RemoteOrder) {
+pub fn send(shared: &ControlPlaneState, order: &RemoteCommand) {
     let (published, Some((tunnel, _))) = (shared.table.published(), order.ids()) else {
         return;
     };
@@ -21,13 +21,13 @@ pub fn send(shared: &SharedState, order: &RemoteOrder) {
         Some(cluster) if !published.owns(tunnel) && !is_planted(Bug::OrderNotForwarded) => {
             cluster.send(published.owner(tunnel.group()), Frame::Order(order.encode()));
         }
-        _ => carry_out(shared, order),
+        _ => execute(shared, order),
     }
 }
 
 /// Returns whether the command has completed or become impossible, according to this node's table. `None`
 /// means that it is pending.
-pub fn outcome(shared: &SharedState, order: &RemoteOrder) -> Option<Outcome> {
+pub fn outcome(shared: &ControlPlaneState, order: &RemoteCommand) -> Option<Outcome> {
     let outcome = order.outcome(row(shared, order).as_deref());
     // If the row records the request's ID, the expiry date was committed with it and needs no check.
     let date = order
@@ -39,25 +39,25 @@ pub fn outcome(shared: &SharedState, order: &RemoteOrder) -> Option<Outcome> {
 }
 
 /// Executes the command if this node owns the session.
-pub fn carry_out(shared: &SharedState, order: &RemoteOrder) {
+pub fn execute(shared: &ControlPlaneState, order: &RemoteCommand) {
     let is_ours = |(tunnel, _): &_| shared.table.published().owns(*tunnel) && row(shared, order).is_some();
     let Some(ids) = order.ids().filter(is_ours) else {
         return;
     };
     if !order.change.is_empty() {
-        shared.order_session(ids, SessionOrder::Change(Box::new(order.change.clone())));
+        shared.order_session(ids, SessionCommand::Change(Box::new(order.change.clone())));
     }
     if order.probe {
-        shared.order_session(ids, SessionOrder::Probe);
+        shared.order_session(ids, SessionCommand::Probe);
     }
     if order.end {
-        shared.order_session(ids, SessionOrder::Close(Why::RadiusOrder));
+        shared.order_session(ids, SessionCommand::Close(Why::RadiusOrder));
     }
 }
 
 /// Returns the row of the command's session, or `None` if the session has ended, even if another session has
 /// reused its IDs.
-fn row(shared: &SharedState, order: &RemoteOrder) -> Option<Arc<SessionRow>> {
+fn row(shared: &ControlPlaneState, order: &RemoteCommand) -> Option<Arc<SessionRow>> {
     let (tunnel, session) = order.ids()?;
     let row = shared.directory.session(tunnel, session)?.row;
     Some(row).filter(|row| row.acct_session_id == order.acct_session_id)

@@ -24,13 +24,13 @@ use super::ShardEngine;
 const NEGOTIATIONS_MIN: usize = 256;
 const NEGOTIATIONS_MAX: usize = 512;
 /// From this many calls in the window, the limits adapt to the speed of the host.
-const CROWD: usize = NEGOTIATIONS_MIN / 4;
+const ADAPTIVE_THRESHOLD: usize = NEGOTIATIONS_MIN / 4;
 /// A call leaves the window after this multiple of the commit latency, because it must be waiting for its CPE
 /// or for RADIUS.
-const PATIENCE_CHANGES: u32 = 16;
-const PATIENCE_MIN: Duration = Duration::from_millis(250);
+const WINDOW_TIMEOUT_COMMITS: u32 = 16;
+const WINDOW_TIMEOUT_MIN: Duration = Duration::from_millis(250);
 /// PPP's restart timer (RFC 1661 §4.6).
-const PATIENCE_MAX: Duration = Duration::from_secs(3);
+const WINDOW_TIMEOUT_MAX: Duration = Duration::from_secs(3);
 /// The range of [`Limits::new_tunnels`].
 const NEW_TUNNELS_MIN: usize = 8;
 const NEW_TUNNELS_MAX: usize = 32;
@@ -42,7 +42,7 @@ const TUNNEL_PERIOD_MAX: Duration = Duration::from_millis(400);
 const TUNNEL_PERIOD_BUSY: Duration = Duration::from_millis(200);
 /// How long a full window or a slow commit affects the limits. Individual commits can be quick even on a busy
 /// node.
-const MEMORY: Duration = Duration::from_secs(2);
+const BUSY_HOLD_TIME: Duration = Duration::from_secs(2);
 /// How long queued calls may delay new tunnels, so that one LAC's calls cannot block all other LACs.
 const TUNNEL_DELAY_MAX: Duration = Duration::from_secs(3);
 /// Open sessions that start in one turn of 10 ms. This also spreads their first LCP echoes.
@@ -50,7 +50,7 @@ const OPEN_PER_TURN: usize = 128;
 
 /// The parameters of a session actor's start; see [`super::SessionInput::Restore`].
 #[derive(Debug)]
-pub(super) struct Start {
+pub(super) struct SessionStart {
     pub(super) row: Arc<SessionRow>,
     pub(super) proxy: Option<Box<Proxy>>,
     pub(super) is_new: bool,
@@ -87,10 +87,10 @@ impl Default for Limits {
 
 /// A shard's queues of sessions that wait to start, its negotiation window, and its tunnel admission period.
 #[derive(Debug, Default)]
-pub(super) struct Starts {
+pub(super) struct SetupPacer {
     pub(super) limits: Limits,
-    open: BTreeMap<SessionIds, Start>,
-    calls: BTreeMap<SessionIds, Start>,
+    open: BTreeMap<SessionIds, SessionStart>,
+    calls: BTreeMap<SessionIds, SessionStart>,
     /// The arrival order of `calls`. It may include calls that have been removed.
     queue: VecDeque<SessionIds>,
     window: BTreeSet<SessionIds>,
@@ -107,9 +107,14 @@ pub(super) struct Starts {
     slowest_until: Duration,
 }
 
-impl Starts {
+impl SetupPacer {
     /// Queues a session, or returns it if its actor must start now.
-    pub(super) fn offer(&mut self, now: Duration, ids: SessionIds, start: Start) -> Option<Start> {
+    pub(super) fn offer(
+        &mut self,
+        now: Duration,
+        ids: SessionIds,
+        start: SessionStart,
+    ) -> Option<SessionStart> {
         let row = &start.row;
         // The traffic of an anchored session needs the actor, which reserves sequence numbers and keys.
         let is_anchored = row.sequencing_required || row.ppp.as_ref().is_some_and(mppe::is_on);
@@ -130,9 +135,9 @@ impl Starts {
 
     /// Adapts the limits to the host's speed, but only while many calls arrive. Tunnels with few calls are
     /// cheap, so lower limits would only make their LACs give up.
-    pub(super) fn follow_speed(&mut self, now: Duration, entry_capacity: usize) -> Limits {
-        if self.window.len() >= CROWD {
-            self.calls_until = now + MEMORY;
+    pub(super) fn update_limits(&mut self, now: Duration, entry_capacity: usize) -> Limits {
+        if self.window.len() >= ADAPTIVE_THRESHOLD {
+            self.calls_until = now + BUSY_HOLD_TIME;
         }
         self.limits = match now < self.calls_until {
             true => Limits::of(entry_capacity),
@@ -176,7 +181,7 @@ impl Starts {
     }
 
     /// Removes and returns a queued session.
-    pub(super) fn take(&mut self, ids: SessionIds) -> Option<Start> {
+    pub(super) fn take(&mut self, ids: SessionIds) -> Option<SessionStart> {
         self.open.remove(&ids).or_else(|| self.calls.remove(&ids))
     }
 
@@ -191,14 +196,18 @@ impl Starts {
     }
 
     /// Returns the sessions that start in this turn. `table_took` is the current commit latency.
-    pub(super) fn take_due(&mut self, now: Duration, table_took: Duration) -> Vec<(SessionIds, Start)> {
+    pub(super) fn take_due(
+        &mut self,
+        now: Duration,
+        table_took: Duration,
+    ) -> Vec<(SessionIds, SessionStart)> {
         if table_took >= self.slowest || now >= self.slowest_until {
-            (self.slowest, self.slowest_until) = (table_took, now + MEMORY);
+            (self.slowest, self.slowest_until) = (table_took, now + BUSY_HOLD_TIME);
         }
         if self.is_full() {
-            self.busy_until = now + MEMORY;
+            self.busy_until = now + BUSY_HOLD_TIME;
         }
-        let patience = (self.slowest * PATIENCE_CHANGES).clamp(PATIENCE_MIN, PATIENCE_MAX);
+        let patience = (self.slowest * WINDOW_TIMEOUT_COMMITS).clamp(WINDOW_TIMEOUT_MIN, WINDOW_TIMEOUT_MAX);
         while let Some((_, ids)) = self.entered.pop_front_if(|(since, _)| *since + patience <= now) {
             self.finish(ids);
         }
@@ -238,9 +247,9 @@ mod tests {
     }
 
     /// Offers sessions, and returns how many start immediately.
-    fn offer(starts: &mut Starts, row: SessionRow, numbers: impl Iterator<Item = usize>) -> usize {
+    fn offer(starts: &mut SetupPacer, row: SessionRow, numbers: impl Iterator<Item = usize>) -> usize {
         let row = Arc::new(row);
-        let start = || Start {
+        let start = || SessionStart {
             row: row.clone(),
             proxy: None,
             is_new: true,
@@ -250,7 +259,7 @@ mod tests {
             .count()
     }
 
-    fn due(starts: &mut Starts, now: Duration, table_took: Duration) -> Vec<SessionIds> {
+    fn due(starts: &mut SetupPacer, now: Duration, table_took: Duration) -> Vec<SessionIds> {
         starts
             .take_due(now, table_took)
             .into_iter()
@@ -259,8 +268,8 @@ mod tests {
     }
 
     #[test]
-    fn calls_wait_in_their_order_until_others_finish() {
-        let mut starts = Starts::default();
+    fn calls_beyond_the_window_are_queued_in_fifo_order() {
+        let mut starts = SetupPacer::default();
         assert_eq!(
             offer(
                 &mut starts,
@@ -284,18 +293,18 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_host_begins_fewer_calls_and_tunnels_only_while_many_calls_arrive() {
-        let mut starts = Starts::default();
-        assert_eq!(starts.follow_speed(T0, 1).new_tunnels, NEW_TUNNELS_MAX);
-        offer(&mut starts, SessionRow::default(), 1..=CROWD);
-        starts.follow_speed(T0, 1);
+    fn slow_host_lowers_the_limits_only_while_many_calls_arrive() {
+        let mut starts = SetupPacer::default();
+        assert_eq!(starts.update_limits(T0, 1).new_tunnels, NEW_TUNNELS_MAX);
+        offer(&mut starts, SessionRow::default(), 1..=ADAPTIVE_THRESHOLD);
+        starts.update_limits(T0, 1);
         assert_eq!(
-            offer(&mut starts, SessionRow::default(), CROWD + 1..=1_000),
-            NEGOTIATIONS_MIN - CROWD
+            offer(&mut starts, SessionRow::default(), ADAPTIVE_THRESHOLD + 1..=1_000),
+            NEGOTIATIONS_MIN - ADAPTIVE_THRESHOLD
         );
         (0..NEW_TUNNELS_MIN).for_each(|_| starts.note_tunnel(T0, T0));
         assert!(!starts.admits_tunnel(T0));
-        starts.follow_speed(T0, BATCH_COMMANDS_MAX);
+        starts.update_limits(T0, BATCH_COMMANDS_MAX);
         assert_eq!(
             due(&mut starts, T0, T0).len(),
             NEGOTIATIONS_MAX - NEGOTIATIONS_MIN
@@ -303,15 +312,18 @@ mod tests {
         assert!(starts.admits_tunnel(T0));
         (1..=1_000).for_each(|number| starts.finish(ids(number)));
         assert_eq!(
-            [T0, MEMORY].map(|now| starts.follow_speed(now, 1).new_tunnels),
+            [T0, BUSY_HOLD_TIME].map(|now| starts.update_limits(now, 1).new_tunnels),
             [NEW_TUNNELS_MIN, NEW_TUNNELS_MAX]
         );
     }
 
     #[test]
     fn stuck_calls_leave_the_window_and_sooner_on_an_idle_node() {
-        for (table_took, patience) in [(T0, PATIENCE_MIN), (Duration::from_secs(9), PATIENCE_MAX)] {
-            let mut starts = Starts::default();
+        for (table_took, patience) in [
+            (T0, WINDOW_TIMEOUT_MIN),
+            (Duration::from_secs(9), WINDOW_TIMEOUT_MAX),
+        ] {
+            let mut starts = SetupPacer::default();
             offer(&mut starts, SessionRow::default(), 1..=NEGOTIATIONS_MAX + 1);
             assert!(due(&mut starts, patience / 2, table_took).is_empty());
             assert_eq!(due(&mut starts, patience, table_took).len(), 1);
@@ -320,14 +332,17 @@ mod tests {
     }
 
     #[test]
-    fn one_quick_change_does_not_end_the_caution_of_a_busy_node() {
-        let mut starts = Starts::default();
+    fn one_quick_commit_does_not_relax_the_pacing_of_a_busy_node() {
+        let mut starts = SetupPacer::default();
         offer(&mut starts, SessionRow::default(), 1..=NEGOTIATIONS_MAX + 1);
-        assert!(due(&mut starts, T0, PATIENCE_MAX).is_empty() && due(&mut starts, MEMORY / 2, T0).is_empty());
-        assert_eq!(due(&mut starts, MEMORY, T0).len(), 1);
-        (0..NEW_TUNNELS_MAX).for_each(|_| starts.note_tunnel(MEMORY, T0));
+        assert!(
+            due(&mut starts, T0, WINDOW_TIMEOUT_MAX).is_empty()
+                && due(&mut starts, BUSY_HOLD_TIME / 2, T0).is_empty()
+        );
+        assert_eq!(due(&mut starts, BUSY_HOLD_TIME, T0).len(), 1);
+        (0..NEW_TUNNELS_MAX).for_each(|_| starts.note_tunnel(BUSY_HOLD_TIME, T0));
         assert_eq!(
-            [2, 1].map(|part| starts.admits_tunnel(MEMORY + TUNNEL_PERIOD_BUSY / part)),
+            [2, 1].map(|part| starts.admits_tunnel(BUSY_HOLD_TIME + TUNNEL_PERIOD_BUSY / part)),
             [false, true]
         );
     }
@@ -335,7 +350,7 @@ mod tests {
     #[test]
     fn tunnels_are_admitted_at_the_pace_of_the_table() {
         for (table_took_ms, periods) in [(1, 200), (100, 20), (9_000, 5)] {
-            let (mut starts, mut opened) = (Starts::default(), 0);
+            let (mut starts, mut opened) = (SetupPacer::default(), 0);
             for now in (0..2_000).map(Duration::from_millis) {
                 while starts.admits_tunnel(now) {
                     starts.note_tunnel(now, Duration::from_millis(table_took_ms));
@@ -361,7 +376,7 @@ mod tests {
             }),
             ..SessionRow::default()
         };
-        let mut starts = Starts::default();
+        let mut starts = SetupPacer::default();
         assert_eq!(offer(&mut starts, open(false), 1..=OPEN_PER_TURN + 2), 0);
         assert_eq!(offer(&mut starts, open(true), 9_000..9_001), 1);
         assert!(!starts.is_full() && starts.take(ids(7)).is_some());

@@ -15,14 +15,14 @@ use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
 use holdfast_runtime::members::relay_codec;
-use holdfast_runtime::messages::{Image, SessionOrder, ShardInput, TunnelOrder};
+use holdfast_runtime::messages::{SessionCommand, ShardInput, TunnelCommand, TunnelSnapshot};
 use holdfast_runtime::table::ReplyTo;
 use holdfast_telemetry::metrics::Counter;
 
 use super::stale_packets::StalePackets;
 use super::{
-    Mail, Output, SessionInput, ShardContext, SharedState, TimerKey, TunnelInput, accept, owner_relay,
-    pseudowires, ride_through, session, sites, tunnel,
+    ActorMessage, ControlPlaneState, Output, SessionInput, ShardContext, TimerKey, TunnelInput, accept,
+    owner_relay, pseudowires, ride_through, session, sites, tunnel,
 };
 
 const LOG_TARGET: &str = "holdfast::actors::shard";
@@ -49,8 +49,8 @@ impl ShardEngine {
         }
     }
 
-    /// Must be called before the first packet, with the number of packets that wait. A process receives packets while it
-    /// waits for its groups, which takes long without a quorum.
+    /// Must be called before the first packet, with the number of packets that wait. A process receives
+    /// packets while it waits for its groups, which takes long without a quorum.
     pub fn note_start(&mut self, waiting: usize) {
         let shared = &self.context.shared;
         self.stale
@@ -64,7 +64,7 @@ impl ShardEngine {
         let shared = &self.context.shared;
         match self.stale.is_stale(shared.clock.since_boot(), &packet, waiting) {
             true => shared.metrics.count(Counter::SetupStale),
-            false if ride_through::discards(&self.context, &packet) => {}
+            false if ride_through::acknowledge_and_discard(&self.context, &packet) => {}
             false => self.route(packet),
         }
     }
@@ -74,21 +74,21 @@ impl ShardEngine {
         let (context, now) = (&self.context, self.context.shared.clock.since_boot());
         self.stale.note_running(now);
         let capacity = context.shared.table.entry_capacity();
-        let limits = context.starts.borrow_mut().follow_speed(now, capacity);
+        let limits = context.starts.borrow_mut().update_limits(now, capacity);
         context.shared.publish_start_limits(limits);
-        ride_through::follow(context);
+        ride_through::refresh_state(context);
         tunnel::start_due(context);
         session::start_due(context, now);
         owner_relay::expire(context);
-        accept::make_room(context);
+        accept::evict_half_open(context);
         accept::serve_waiting(context);
-        sites::look(context);
-        pseudowires::look(context);
+        sites::poll(context);
+        pseudowires::poll(context);
         while let Some(key) = context.timers.borrow_mut().pop_due(now) {
             match key {
-                TimerKey::Tunnel(tunnel) => context.tell_tunnel(tunnel, TunnelInput::Wake),
+                TimerKey::Tunnel(tunnel) => context.send_to_tunnel(tunnel, TunnelInput::Wake),
                 TimerKey::Session(tunnel, session) => {
-                    context.tell_session((tunnel, session), SessionInput::Wake)
+                    context.send_to_session((tunnel, session), SessionInput::Wake)
                 }
             }
         }
@@ -109,57 +109,57 @@ impl ShardEngine {
                     revision,
                     refusal,
                 };
-                self.context.tell_tunnel(tunnel, verdict);
+                self.context.send_to_tunnel(tunnel, verdict);
             }
             ShardInput::RemovalVerdict { tunnel, refusal } => {
-                self.context.tell_tunnel(tunnel, TunnelInput::Removed(refusal))
+                self.context.send_to_tunnel(tunnel, TunnelInput::Removed(refusal))
             }
             ShardInput::Birth {
                 tunnel,
                 image,
                 refusal,
-            } => self.on_birth(tunnel, image, refusal),
-            ShardInput::Reclaim { tunnel } => tunnel::start_with_new_life(&self.context, tunnel),
+            } => self.on_restore_result(tunnel, image, refusal),
+            ShardInput::Reclaim { tunnel } => tunnel::start_with_new_generation(&self.context, tunnel),
             ShardInput::GroupTaken { group } => self.on_group_taken(group),
             ShardInput::Replay { group } => self.replay(group),
             ShardInput::SessionBirth { tunnel, session, row } => match row {
                 Some(row) => self
                     .context
-                    .tell_session((tunnel, session), SessionInput::Recover(row)),
+                    .send_to_session((tunnel, session), SessionInput::Recover(row)),
                 None => session::stop(&self.context, tunnel, session),
             },
             ShardInput::Replaced { tunnel, session } => self
                 .context
-                .tell_tunnel(tunnel, TunnelOrder::ClearReplaced(session)),
+                .send_to_tunnel(tunnel, TunnelCommand::ClearReplaced(session)),
             ShardInput::Control { tunnel, datagram } => self
                 .context
-                .tell_tunnel(tunnel, TunnelInput::Datagram(None, datagram)),
-            ShardInput::Tunnel { tunnel, order } => self.on_tunnel_order(tunnel, order),
+                .send_to_tunnel(tunnel, TunnelInput::Datagram(None, datagram)),
+            ShardInput::Tunnel { tunnel, order } => self.on_tunnel_command(tunnel, order),
             ShardInput::Session {
                 tunnel,
                 session,
                 order,
-            } => self.order_session((tunnel, session), order),
+            } => self.dispatch_session_command((tunnel, session), order),
             ShardInput::InjectPanic => panic!("injected into shard {}", self.context.index),
         }
     }
 
     /// Passes a command to a session. Ethernet pseudowires and sessions with undecodable rows have no actor,
     /// so their tunnel ends them.
-    fn order_session(&self, ids: SessionIds, order: SessionOrder) {
+    fn dispatch_session_command(&self, ids: SessionIds, order: SessionCommand) {
         let is_served = || self.context.shared.directory.undecodable().serves(ids);
         let clear = |why| {
             self.context
-                .tell_tunnel(ids.0, TunnelOrder::ClearUndecodable(ids.1, why))
+                .send_to_tunnel(ids.0, TunnelCommand::ClearUndecodable(ids.1, why))
         };
         match order {
-            SessionOrder::Close(why) if !is_served() => clear(why),
+            SessionCommand::Close(why) if !is_served() => clear(why),
             // The subscriber is redialling, and must not be locked out by a session that does not work.
-            SessionOrder::Probe if !is_served() => clear(Why::Replaced),
-            SessionOrder::Close(why) if self.is_ethernet(ids) => self
+            SessionCommand::Probe if !is_served() => clear(Why::Replaced),
+            SessionCommand::Close(why) if self.is_ethernet(ids) => self
                 .context
-                .tell_tunnel(ids.0, TunnelOrder::ClearCircuit(ids.1, why, "")),
-            order => self.context.tell_session(ids, order),
+                .send_to_tunnel(ids.0, TunnelCommand::ClearCircuit(ids.1, why, "")),
+            order => self.context.send_to_session(ids, order),
         }
     }
 
@@ -168,13 +168,13 @@ impl ShardEngine {
         facts.is_some_and(|facts| facts.row.is_ethernet())
     }
 
-    fn on_tunnel_order(&self, tunnel: TunnelId, order: TunnelOrder) {
+    fn on_tunnel_command(&self, tunnel: TunnelId, order: TunnelCommand) {
         match order {
             // The table has the tunnel, but the input that starts its actor has not arrived yet.
-            TunnelOrder::Bring(bring) if !self.context.has_tunnel(tunnel) => {
-                tunnel::not_brought(&self.context.shared, &bring.caller, Reason::default());
+            TunnelCommand::Bring(bring) if !self.context.has_tunnel(tunnel) => {
+                tunnel::report_call_not_placed(&self.context.shared, &bring.caller, Reason::default());
             }
-            order => self.context.tell_tunnel(tunnel, order),
+            order => self.context.send_to_tunnel(tunnel, order),
         }
     }
 
@@ -182,16 +182,16 @@ impl ShardEngine {
     fn route(&self, packet: Inbound) {
         match packet {
             Inbound::Relayed { epoch, message } => {
-                if let Some(packet) = owner_relay::taken_in(&self.context, epoch, *message) {
+                if let Some(packet) = owner_relay::receive_relayed(&self.context, epoch, *message) {
                     self.deliver(packet, true);
                 }
             }
             packet => match relay_codec::tunnel_of(&packet) {
                 Some(tunnel) if !self.context.shared.table.published().owns(tunnel) => {
-                    owner_relay::away(&self.context, tunnel, packet);
+                    owner_relay::relay_to_owner(&self.context, tunnel, packet);
                 }
                 Some(tunnel) if owner_relay::is_for_next_owner(&self.context, tunnel, &packet) => {
-                    owner_relay::keep_for_next_owner(&self.context, tunnel, packet);
+                    owner_relay::hold_for_next_owner(&self.context, tunnel, packet);
                 }
                 _ => self.deliver(packet, false),
             },
@@ -205,13 +205,13 @@ impl ShardEngine {
             Inbound::Disconnect {
                 tunnel,
                 session: Some(session),
-            } => self.order_session((tunnel, session), SessionOrder::administrative_end()),
+            } => self.dispatch_session_command((tunnel, session), SessionCommand::administrative_end()),
             Inbound::Disconnect {
                 tunnel,
                 session: None,
             } => self
                 .context
-                .tell_tunnel(tunnel, TunnelOrder::administrative_end()),
+                .send_to_tunnel(tunnel, TunnelCommand::administrative_end()),
             Inbound::Control {
                 tunnel: 0,
                 from,
@@ -235,7 +235,8 @@ impl ShardEngine {
                     return reclaim_tunnel(&self.context.shared, tunnel);
                 }
                 let input = TunnelInput::Datagram(Some(from), datagram);
-                self.context.emit(Output::Offer(Mail::Tunnel(tunnel, input)));
+                self.context
+                    .emit(Output::Offer(ActorMessage::Tunnel(tunnel, input)));
             }
             Inbound::Ppp {
                 tunnel,
@@ -248,9 +249,9 @@ impl ShardEngine {
                 if !self.context.has_session((tunnel, session))
                     || self.context.starts.borrow().is_queued((tunnel, session))
                 {
-                    return self.keep_early(tunnel, session, frame);
+                    return self.buffer_early_frame(tunnel, session, frame);
                 }
-                let mail = Mail::Session((tunnel, session), SessionInput::Frame(frame));
+                let mail = ActorMessage::Session((tunnel, session), SessionInput::Frame(frame));
                 self.context.emit(Output::Offer(mail));
             }
             Inbound::Mppe {
@@ -259,7 +260,7 @@ impl ShardEngine {
                 request,
             } => {
                 self.context
-                    .tell_session((tunnel, session), SessionOrder::Checkpoint(request));
+                    .send_to_session((tunnel, session), SessionCommand::Checkpoint(request));
             }
             Inbound::SequenceLow {
                 tunnel,
@@ -267,18 +268,18 @@ impl ShardEngine {
                 reserved,
             } if self.is_ethernet((tunnel, session)) => {
                 self.context
-                    .tell_tunnel(tunnel, TunnelOrder::ReserveNumbers(session, reserved));
+                    .send_to_tunnel(tunnel, TunnelCommand::ReserveNumbers(session, reserved));
             }
             Inbound::SequenceLow { tunnel, session, .. } => {
                 self.context
-                    .tell_session((tunnel, session), SessionOrder::ReserveSequence);
+                    .send_to_session((tunnel, session), SessionCommand::ReserveSequence);
             }
         }
     }
 
     /// Keeps a frame for a session that has no actor yet. The table has a session before the LAC learns its ID, so a
     /// session that is not in the table has ended.
-    fn keep_early(&self, tunnel: TunnelId, session: SessionId, frame: Vec<u8>) {
+    fn buffer_early_frame(&self, tunnel: TunnelId, session: SessionId, frame: Vec<u8>) {
         let facts = self.context.shared.directory.session(tunnel, session);
         // The next LNS sent this frame before the packet threads had linked the two legs.
         if let Some((caller, _)) = facts
@@ -298,7 +299,7 @@ impl ShardEngine {
             // all tunnels at once.
             if probe::Reply::parse(&frame).is_none() {
                 self.context
-                    .tell_session((tunnel, session), SessionInput::Frame(frame));
+                    .send_to_session((tunnel, session), SessionInput::Frame(frame));
             }
             return;
         }
@@ -319,7 +320,7 @@ impl ShardEngine {
         } else if is_planted(Bug::EpochUnchecked) {
             return;
         } else {
-            self.pass_early_on(group);
+            self.relay_early_frames(group);
         }
         let first = TunnelId::new((u16::from(group.get()) << 8).max(1)).expect("not zero");
         let tunnels = self.context.tunnels.borrow();
@@ -335,7 +336,7 @@ impl ShardEngine {
     }
 
     /// Relays the first frames of sessions that the next owner will start.
-    fn pass_early_on(&self, group: Group) {
+    fn relay_early_frames(&self, group: Group) {
         let now = self.context.now().monotonic;
         let early = self.context.early.borrow_mut().take_group(now, group);
         for ((tunnel, session), frame) in early {
@@ -344,7 +345,7 @@ impl ShardEngine {
                 session,
                 frame,
             };
-            owner_relay::away(&self.context, tunnel, packet);
+            owner_relay::relay_to_owner(&self.context, tunnel, packet);
         }
     }
 
@@ -355,7 +356,12 @@ impl ShardEngine {
         }
     }
 
-    fn on_birth(&self, tunnel: TunnelId, image: Option<Box<Image>>, refusal: Option<Refusal>) {
+    fn on_restore_result(
+        &self,
+        tunnel: TunnelId,
+        image: Option<Box<TunnelSnapshot>>,
+        refusal: Option<Refusal>,
+    ) {
         match image {
             Some(image) => {
                 if image.row.state() == TunnelState::HalfOpen && image.row.initiator() == Initiator::Peer {
@@ -398,7 +404,11 @@ pub enum Restore {
 
 /// Restores the tunnels of a shard from the table. This must be done before the shard's engine runs, or a tunnel that
 /// it accepts meanwhile would start twice.
-pub fn restore_tunnels(shared: &Arc<SharedState>, index: usize, why: Restore) -> impl FnOnce(&Table) + use<> {
+pub fn restore_tunnels(
+    shared: &Arc<ControlPlaneState>,
+    index: usize,
+    why: Restore,
+) -> impl FnOnce(&Table) + use<> {
     let shared = shared.clone();
     move |table| {
         let is_ours = |tunnel: &TunnelId| {
@@ -409,7 +419,7 @@ pub fn restore_tunnels(shared: &Arc<SharedState>, index: usize, why: Restore) ->
                 Restore::AfterCrash => shared.shards[index].send(ShardInput::Reclaim { tunnel }),
                 Restore::AtStart => shared.shards[index].send(ShardInput::Birth {
                     tunnel,
-                    image: Image::of(table, tunnel).map(Box::new),
+                    image: TunnelSnapshot::of(table, tunnel).map(Box::new),
                     refusal: None,
                 }),
             }
@@ -419,7 +429,7 @@ pub fn restore_tunnels(shared: &Arc<SharedState>, index: usize, why: Restore) ->
 
 /// Proposes a new generation (a fencing token) for a tunnel. The shard restores the tunnel once the table has
 /// accepted it.
-pub(super) fn reclaim_tunnel(shared: &SharedState, tunnel: TunnelId) {
+pub(super) fn reclaim_tunnel(shared: &ControlPlaneState, tunnel: TunnelId) {
     let Some(life) = shared.new_life(tunnel) else {
         return;
     };

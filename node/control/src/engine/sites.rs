@@ -14,7 +14,7 @@ use holdfast_cluster::limits::{OUTGOING_CALLS_FROM, SITES_FROM};
 use holdfast_cluster::records::{Site, Why};
 use holdfast_config::{Config, SiteConfig};
 use holdfast_lns::dialling::endpoint::Endpoint;
-use holdfast_lns::dialling::redial_backoff::Patience;
+use holdfast_lns::dialling::redial_backoff::RedialBackoff;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::session::{Denial, Grant};
 use holdfast_lns::subscriber_profile::{Assignment, PrefixAssignment, Profile, Service};
@@ -22,17 +22,17 @@ use holdfast_lns::tunnel::Tunnel;
 use holdfast_lns::{Now, fnv1a};
 use holdfast_ppp::{Calling, LinkConfig, Login, Secret};
 use holdfast_protocol::{Group, TunnelId};
-use holdfast_runtime::messages::TunnelOrder;
+use holdfast_runtime::messages::TunnelCommand;
 use holdfast_telemetry::metrics::Counter;
 
 use super::dialler::{self, Target};
-use super::{ShardContext, SharedState, accept};
+use super::{ControlPlaneState, ShardContext, accept};
 pub use behind_lac::CallableTunnels;
 
 const LOG_TARGET: &str = "holdfast::actors::sites";
 
 /// How often the sites are checked.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The far end is considered down after this many unanswered LCP echoes.
 const ECHO_FAILURES: u32 = 3;
 
@@ -46,19 +46,19 @@ pub struct Sites {
 
 #[derive(Debug, Default)]
 struct Attempts {
-    patience: Patience,
+    patience: RedialBackoff,
     /// The address of the last attempt.
     endpoint: Option<SocketAddr>,
 }
 
 /// If a check is due, dials the sites that this shard is responsible for, and closes surplus tunnels.
-pub fn look(shard: &ShardContext) {
+pub fn poll(shard: &ShardContext) {
     let (shared, now) = (&shard.shared, shard.now().monotonic);
     let mut sites = shard.sites.borrow_mut();
     if now < sites.next_look {
         return;
     }
-    sites.next_look = now + LOOK;
+    sites.next_look = now + POLL_INTERVAL;
     let config = shared.config.load();
     let callable = CallableTunnels::default();
     for site in &config.sites {
@@ -96,8 +96,8 @@ impl Sites {
                     behind_lac::call(shard, site, tunnel, all.entry(site.name.clone()).or_default());
                 }
             }
-            None if is_looked_after_by(shard, &site.name) => {
-                see_to(shard, site, all.entry(site.name.clone()).or_default())
+            None if is_responsible_for(shard, &site.name) => {
+                dial_if_due(shard, site, all.entry(site.name.clone()).or_default())
             }
             None => {}
         }
@@ -105,22 +105,22 @@ impl Sites {
 }
 
 /// Whether this shard owns the group into which the name hashes.
-pub(super) fn is_looked_after_by(shard: &ShardContext, name: &str) -> bool {
+pub(super) fn is_responsible_for(shard: &ShardContext, name: &str) -> bool {
     let shared = &shard.shared;
-    let home = home(name);
+    let home = group_of_name(name);
     let is_ours = shared.table.published().own_epoch(home).is_some();
     is_ours && !shared.gate.departures.is_going(home) && home.index() % shared.shards.len() == shard.index
 }
 
-fn home(name: &str) -> Group {
+fn group_of_name(name: &str) -> Group {
     Group::new((fnv1a(name) >> 24) as u8)
 }
 
 /// Dials the site if the backoff has expired and the far end has not dialled in.
-fn see_to(shard: &ShardContext, site: &SiteConfig, attempts: &mut Attempts) {
+fn dial_if_due(shard: &ShardContext, site: &SiteConfig, attempts: &mut Attempts) {
     let shared = &shard.shared;
     let now = shard.now().monotonic;
-    if hindrance(shared, site).is_some() || is_called_by_peer(shared, site) {
+    if blocking_reason(shared, site).is_some() || is_called_by_peer(shared, site) {
         return;
     }
     let Some(targets) = targets(shard, site) else {
@@ -158,13 +158,13 @@ fn targets(shard: &ShardContext, site: &SiteConfig) -> Option<Vec<Target>> {
 }
 
 /// Checks a resolved address as `holdfast check` checks a configured one. That command cannot check a DNS name.
-fn is_dialable(shared: &SharedState, site: &SiteConfig, address: SocketAddr) -> bool {
+fn is_dialable(shared: &ControlPlaneState, site: &SiteConfig, address: SocketAddr) -> bool {
     let is_routed_into_the_line = site.routes.iter().any(|route| route.net.contains(&address.ip()));
     !is_routed_into_the_line && !shared.config.load().node.listen.contains(&address)
 }
 
 /// Why none of the site's DNS names gives an address to dial.
-fn unresolved(shared: &SharedState, site: &SiteConfig) -> Option<String> {
+fn unresolved(shared: &ControlPlaneState, site: &SiteConfig) -> Option<String> {
     let why_not = |endpoint: &Endpoint| {
         let resolved = dialler::cached(shared, endpoint);
         let why = match resolved.addresses.as_slice() {
@@ -186,7 +186,7 @@ fn next_endpoint(all: &[SocketAddr], last: Option<SocketAddr>) -> Option<SocketA
 }
 
 /// Returns why the cluster's version or this node's state prevents dialling the site.
-fn hindrance(shared: &SharedState, site: &SiteConfig) -> Option<&'static str> {
+fn blocking_reason(shared: &ControlPlaneState, site: &SiteConfig) -> Option<&'static str> {
     if shared.table.published().version() < SITES_FROM {
         return Some("a cluster member runs an older version that does not support site-to-site tunnels");
     }
@@ -201,7 +201,11 @@ fn hindrance(shared: &SharedState, site: &SiteConfig) -> Option<&'static str> {
 }
 
 /// Why this site is not dialled, if this node is responsible for it.
-pub fn not_dialled(shared: &SharedState, site: &SiteConfig, callable: &CallableTunnels) -> Option<String> {
+pub fn why_not_dialled(
+    shared: &ControlPlaneState,
+    site: &SiteConfig,
+    callable: &CallableTunnels,
+) -> Option<String> {
     if let Some(lac) = &site.lac {
         let Some(tunnel) = callable.current(shared, lac) else {
             return Some(format!(
@@ -209,23 +213,23 @@ pub fn not_dialled(shared: &SharedState, site: &SiteConfig, callable: &CallableT
             ));
         };
         let refused = || shared.calls_refused(tunnel, lac).map(|why| why.text());
-        return hindrance(shared, site).or_else(refused).map(str::to_owned);
+        return blocking_reason(shared, site).or_else(refused).map(str::to_owned);
     }
-    shared.table.published().own_epoch(home(&site.name))?;
-    hindrance(shared, site)
+    shared.table.published().own_epoch(group_of_name(&site.name))?;
+    blocking_reason(shared, site)
         .map(str::to_owned)
         .or_else(|| unresolved(shared, site))
 }
 
 /// Whether the far end has dialled in and has a session here.
-pub fn is_called_by_peer(shared: &SharedState, site: &SiteConfig) -> bool {
+pub fn is_called_by_peer(shared: &ControlPlaneState, site: &SiteConfig) -> bool {
     let Some(user) = &site.peer_user else { return false };
     let mut sessions = shared.directory.of_user(user.as_bytes());
     sessions.any(|(_, facts)| SessionKind::of(&facts.row).has_subscriber())
 }
 
 /// The tunnel of the site's open session.
-fn open_session(shared: &SharedState, name: &str) -> Option<TunnelId> {
+fn open_session(shared: &ControlPlaneState, name: &str) -> Option<TunnelId> {
     let (tunnel, session) = shared.directory.lines().get(name).session?;
     let facts = shared.directory.session(tunnel, session)?;
     facts.row.is_open().then_some(tunnel)
@@ -234,7 +238,7 @@ fn open_session(shared: &SharedState, name: &str) -> Option<TunnelId> {
 /// Whether a tunnel of the site must be closed: its endpoint is no longer configured, or another tunnel serves the
 /// site, which either end may have opened. All nodes reach the same decision from the table.
 fn is_surplus(
-    shared: &SharedState,
+    shared: &ControlPlaneState,
     site: &SiteConfig,
     tunnel: TunnelId,
     all: &[(TunnelId, SocketAddr)],
@@ -246,12 +250,12 @@ fn is_surplus(
     if endpoint.is_some_and(|endpoint| !site.endpoints.contains(&endpoint)) || chosen != Some(tunnel) {
         return true;
     }
-    gives_way_to_peer(shared, site, open.is_some())
+    yields_to_peer(shared, site, open.is_some())
 }
 
-/// If both ends have dialled successfully, the session with the lower user name stays. Case is ignored, because the two ends
-/// may spell the names differently.
-fn gives_way_to_peer(shared: &SharedState, site: &SiteConfig, is_open: bool) -> bool {
+/// If both ends have dialled successfully, the session with the lower user name stays. Case is ignored,
+/// because the two ends may spell the names differently.
+fn yields_to_peer(shared: &ControlPlaneState, site: &SiteConfig, is_open: bool) -> bool {
     let lower = |name: &str| name.to_ascii_lowercase();
     let is_lower = |peer: &String| lower(peer) < lower(&site.user);
     let gives_way = !is_open || site.peer_user.as_ref().is_some_and(is_lower);
@@ -260,13 +264,13 @@ fn gives_way_to_peer(shared: &SharedState, site: &SiteConfig, is_open: bool) -> 
 
 /// Closes the tunnel if it belongs to this shard and is not being closed already.
 fn close(shard: &ShardContext, tunnel: TunnelId) {
-    if is_here(shard, tunnel) {
-        shard.shared.order_tunnel(tunnel, TunnelOrder::CloseSpare);
+    if runs_on_shard(shard, tunnel) {
+        shard.shared.order_tunnel(tunnel, TunnelCommand::CloseSpare);
     }
 }
 
 /// Whether this shard runs the tunnel.
-pub(super) fn is_here(shard: &ShardContext, tunnel: TunnelId) -> bool {
+pub(super) fn runs_on_shard(shard: &ShardContext, tunnel: TunnelId) -> bool {
     let shared = &shard.shared;
     shared.table.published().owns(tunnel) && tunnel.shard(shared.shards.len()) == shard.index
 }
@@ -285,7 +289,7 @@ pub(super) fn place_call(core: &mut Tunnel, now: Now, site: &SiteConfig) {
 }
 
 /// The site's name in session lists, where it appears among user names.
-fn listed_as(name: &str) -> String {
+fn display_name(name: &str) -> String {
     format!("site:{name}")
 }
 
@@ -303,14 +307,14 @@ pub fn link_config(config: &Config, name: &str) -> LinkConfig {
         calling: Some(Calling {
             login: login.and_then(Result::ok).unwrap_or_else(nobody),
             address: site.and_then(|site| site.address),
-            peer: listed_as(name).into_bytes(),
+            peer: display_name(name).into_bytes(),
         }),
         ..LinkConfig::clone(&common)
     }
 }
 
 /// The addresses, routes and policy of a site's session.
-pub fn grant(shared: &SharedState, name: &str) -> Result<Grant, Denial> {
+pub fn grant(shared: &ControlPlaneState, name: &str) -> Result<Grant, Denial> {
     let config = shared.config.load();
     let gone = || {
         Denial::new(
@@ -321,7 +325,7 @@ pub fn grant(shared: &SharedState, name: &str) -> Result<Grant, Denial> {
     };
     let site = config.site(name).ok_or_else(gone)?;
     let mut profile = Profile {
-        user: listed_as(name),
+        user: display_name(name),
         ipv4: site.ipv4.then_some(Assignment::Pool(None)),
         link_prefix: site.ipv6.then_some(PrefixAssignment::Pool(None)),
         routes: site.routes.clone(),
@@ -340,7 +344,7 @@ pub fn grant(shared: &SharedState, name: &str) -> Result<Grant, Denial> {
 }
 
 /// Logs that a site-to-site tunnel is up. The call history records why it ends.
-pub fn log_up(shared: &SharedState, tunnel: TunnelId, name: &str) {
+pub fn log_up(shared: &ControlPlaneState, tunnel: TunnelId, name: &str) {
     if let Some(tunnel) = shared.directory.tunnel(tunnel) {
         tracing::info!(target: LOG_TARGET, site = name, endpoint = %tunnel.peer, "site-to-site tunnel is up");
     }
@@ -351,7 +355,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn s_213_all_addresses_of_a_far_end_have_their_turn() {
+    fn s_213_site_addresses_are_tried_round_robin() {
         let all = [1, 2, 3].map(|last| SocketAddr::from(([192, 0, 2, last], 1701)));
         let mut last = None;
         let tried: Vec<_> = (0..5)

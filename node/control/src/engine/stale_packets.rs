@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use holdfast_io::Inbound;
-use holdfast_io::inbound::{SETUP_LIFE, is_setup_frame};
+use holdfast_io::inbound::{SETUP_MESSAGE_MAX_AGE, is_setup_frame};
 
 /// Tracks the stalls of a shard's thread, and the packets that arrived during them.
 #[derive(Debug, Default)]
@@ -24,7 +24,11 @@ pub struct StalePackets {
 impl StalePackets {
     /// Records that the thread is running. It must be called regularly, even while no packets arrive.
     pub fn note_running(&mut self, now: Duration) {
-        if self.ran.replace(now).is_some_and(|ran| now >= ran + SETUP_LIFE) {
+        if self
+            .ran
+            .replace(now)
+            .is_some_and(|ran| now >= ran + SETUP_MESSAGE_MAX_AGE)
+        {
             self.resumed = Some(now);
         }
     }
@@ -33,7 +37,7 @@ impl StalePackets {
     /// them are always stale, because the sessions of a node that has just died restart their negotiation.
     pub fn note_start(&mut self, now: Duration, opened: Duration, waiting: usize) {
         self.left = waiting;
-        self.keeps_sccrqs = now < opened + SETUP_LIFE;
+        self.keeps_sccrqs = now < opened + SETUP_MESSAGE_MAX_AGE;
     }
 
     /// Whether a packet that was just taken from the inbox must be dropped. `waiting` more are behind it.
@@ -42,7 +46,7 @@ impl StalePackets {
         if self
             .resumed
             .take()
-            .is_some_and(|resumed| now < resumed + SETUP_LIFE)
+            .is_some_and(|resumed| now < resumed + SETUP_MESSAGE_MAX_AGE)
         {
             (self.left, self.keeps_sccrqs) = (1 + waiting, false);
         }
@@ -80,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn only_setup_that_has_waited_through_a_stall_is_dropped() {
+    fn only_setup_packets_queued_during_a_stall_are_dropped() {
         let mut stale = StalePackets::default();
         assert!(!is_stale(&mut stale, 5_000, CONFIGURE_REQUEST, 0));
         assert!(
@@ -98,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn ppp_setup_from_before_the_start_is_dropped_and_an_sccrq_only_after_a_slow_start() {
+    fn start_drops_queued_ppp_setup_and_a_slow_start_also_sccrqs() {
         let address = ([192, 0, 2, 1], 1701).into();
         let sccrq = Inbound::Control {
             from: address,
@@ -116,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stall_with_an_empty_inbox_costs_no_later_packet() {
+    fn stall_with_an_empty_inbox_drops_no_later_packet() {
         let mut stale = StalePackets::default();
         for now_ms in [0, 5_000, 5_500, 6_000] {
             stale.note_running(Duration::from_millis(now_ms));

@@ -9,30 +9,30 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use dashmap::DashMap;
-use holdfast_aaa::address_conflict::SameUser;
+use holdfast_aaa::address_conflict::UserNameMatcher;
 use holdfast_aaa::{AttributeCounts, Filters, LocalUsers, Policies, Pools, Prefixes, UnknownNames};
 use holdfast_cluster::limits::{SESSIONS_MAX, outbox_max};
 use holdfast_cluster::liveness::isolation;
 use holdfast_cluster::{Life, Table};
 use holdfast_config::Config;
-use holdfast_config::values::networks::OUTSIDE_MAX;
+use holdfast_config::values::networks::NON_POOL_NETWORKS_MAX;
 use holdfast_lns::Now;
-use holdfast_lns::admission::login_throttle::Redials;
+use holdfast_lns::admission::login_throttle::LoginThrottle;
 use holdfast_lns::admission::sccrq_queue::WAITING_MAX;
 use holdfast_lns::admission::{Admission, AdmissionLimits};
-use holdfast_lns::dialling::endpoint_health::Endpoints;
+use holdfast_lns::dialling::endpoint_health::EndpointHealth;
 use holdfast_lns::ipv6::dhcp6::Duid;
 use holdfast_lns::tunnel::CallRefusal;
 use holdfast_ppp::LinkConfig;
 use holdfast_protocol::{SessionIds, TunnelId};
 use holdfast_runtime::members::ClusterView;
-use holdfast_runtime::members::handover::Departures;
-use holdfast_runtime::messages::{SessionOrder, ShardInput, ShardSender, TunnelOrder};
+use holdfast_runtime::members::handover::GroupHandovers;
+use holdfast_runtime::messages::{SessionCommand, ShardInput, ShardSender, TunnelCommand};
 use holdfast_runtime::table::TableHandle;
-use holdfast_runtime::table::forwarding::filter_sets::Combinations;
+use holdfast_runtime::table::forwarding::filter_sets::FilterCombinations;
 use holdfast_runtime::table::forwarding::packet_path::PacketPath;
-use holdfast_runtime::table::forwarding::route_sync::Reach;
-use holdfast_runtime::table::forwarding::{Forwarding, Stocks};
+use holdfast_runtime::table::forwarding::route_sync::RouteSync;
+use holdfast_runtime::table::forwarding::{AddressPools, Forwarding};
 use holdfast_runtime::table::indexes::directory::Directory;
 use holdfast_telemetry::dates::{self, WallTime, Zone};
 use holdfast_telemetry::metrics::{Limit, Metrics};
@@ -56,7 +56,7 @@ pub trait Clock: Debug + Send + Sync {
 /// The configuration, session table, shard queues, cluster view, clock and metrics that the daemon or the
 /// simulation provides to the engines.
 #[derive(Debug)]
-pub struct Surroundings {
+pub struct EngineHandles {
     /// The configuration in force. A reload swaps it.
     pub config: Arc<ArcSwap<Config>>,
     /// The queue to the session table.
@@ -74,16 +74,16 @@ pub struct Surroundings {
 }
 
 /// The node-wide state of the control plane: users and pools, admission, and the health of remote LNSs. It
-/// dereferences to its [`Surroundings`].
+/// dereferences to its [`EngineHandles`].
 #[derive(Debug)]
-pub struct SharedState {
-    surroundings: Surroundings,
+pub struct ControlPlaneState {
+    surroundings: EngineHandles,
     /// Users, policies and pools.
     pub subscribers: Subscribers,
     /// Admission of new tunnels and calls.
-    pub gate: Arc<Gate>,
+    pub gate: Arc<AdmissionState>,
     /// The other LNSs that this node dials.
-    pub endpoints: Mutex<Endpoints>,
+    pub endpoints: Mutex<EndpointHealth>,
     /// When the process began to receive packets, as time since boot.
     pub(super) started: Duration,
     /// The low half of the next generation for a restarted tunnel.
@@ -129,15 +129,15 @@ impl Subscribers {
 
 /// The state that decides whether a new tunnel or call is accepted.
 #[derive(Debug)]
-pub struct Gate {
+pub struct AdmissionState {
     /// Admission control for new peers. It is locked only to admit tunnels.
     pub admission: Arc<Mutex<Admission>>,
     /// New calls and tunnels are refused: the node is being shut down.
     pub closing: AtomicBool,
     /// Subscriber lines that redial too often. It is locked once per call.
-    pub redials: Mutex<Redials>,
+    pub redials: Mutex<LoginThrottle>,
     /// Groups that are about to go to another node.
-    pub departures: Arc<Departures>,
+    pub departures: Arc<GroupHandovers>,
     /// Whether this node can forward subscriber traffic, or is configured to accept calls even if it cannot.
     pub carries: bool,
 }
@@ -153,15 +153,15 @@ pub fn admission_limits(config: &Config) -> AdmissionLimits {
     }
 }
 
-impl std::ops::Deref for SharedState {
-    type Target = Surroundings;
+impl std::ops::Deref for ControlPlaneState {
+    type Target = EngineHandles;
 
-    fn deref(&self) -> &Surroundings {
+    fn deref(&self) -> &EngineHandles {
         &self.surroundings
     }
 }
 
-impl SharedState {
+impl ControlPlaneState {
     /// See [`ClusterView::traffic_reported_until`]. It must be read before the counters.
     pub fn traffic_reported_until(&self) -> Duration {
         self.cluster
@@ -170,17 +170,18 @@ impl SharedState {
     }
 
     /// Builds the state at process start, from the `table` loaded from disk. For `carries`, see
-    /// [`Gate::carries`].
-    pub fn new(surroundings: Surroundings, table: &Table, carries: bool) -> Self {
+    /// [`AdmissionState::carries`].
+    pub fn new(surroundings: EngineHandles, table: &Table, carries: bool) -> Self {
         let (config, now) = (surroundings.config.load_full(), surroundings.clock.since_boot());
-        let Stocks { pools, prefixes } = stocks(&config, surroundings.cluster.as_deref(), table, now);
+        let AddressPools { pools, prefixes } =
+            build_pools(&config, surroundings.cluster.as_deref(), table, now);
         surroundings.metrics.set_limit(
             Limit::RideThroughReplies,
             super::ride_through::REPLIES_PER_SECOND_MAX.into(),
         );
         let cluster_id = config.cluster.as_ref().map(|cluster| &cluster.id);
         let subscribers = Subscribers {
-            users: ArcSwap::from_pointee(LocalUsers::of(&config)),
+            users: ArcSwap::from_pointee(LocalUsers::from_config(&config)),
             policies: ArcSwap::from_pointee(Policies::of(&config)),
             unknown_names: Mutex::default(),
             attribute_counts: Mutex::default(),
@@ -189,7 +190,7 @@ impl SharedState {
             duid: Duid::of_cluster(cluster_id.unwrap_or(&config.node.name)),
             link_configs: DashMap::new(),
         };
-        let gate = Gate {
+        let gate = AdmissionState {
             admission: Arc::new(Mutex::new(Admission::new(now, admission_limits(&config)))),
             redials: Mutex::default(),
             closing: AtomicBool::new(false),
@@ -210,10 +211,10 @@ impl SharedState {
     pub fn forwarding(
         &self,
         packets: Box<dyn PacketPath>,
-        reach: Reach,
+        reach: RouteSync,
         filters: Arc<Filters>,
     ) -> Forwarding {
-        let stocks = Stocks {
+        let stocks = AddressPools {
             pools: self.subscribers.pools.clone(),
             prefixes: self.subscribers.prefixes.clone(),
         };
@@ -224,7 +225,7 @@ impl SharedState {
             stocks,
             self.config.clone(),
             reach,
-            Combinations::new(filters, self.metrics.clone()),
+            FilterCombinations::new(filters, self.metrics.clone()),
         )
     }
 
@@ -242,12 +243,12 @@ impl SharedState {
     }
 
     /// Queues a command for a tunnel of any shard of this node.
-    pub fn order_tunnel(&self, tunnel: TunnelId, order: TunnelOrder) {
+    pub fn order_tunnel(&self, tunnel: TunnelId, order: TunnelCommand) {
         self.shard_of(tunnel).send(ShardInput::Tunnel { tunnel, order });
     }
 
     /// Queues a command for a session of any shard of this node.
-    pub fn order_session(&self, (tunnel, session): SessionIds, order: SessionOrder) {
+    pub fn order_session(&self, (tunnel, session): SessionIds, order: SessionCommand) {
         self.shard_of(tunnel).send(ShardInput::Session {
             tunnel,
             session,
@@ -284,7 +285,7 @@ impl SharedState {
             (Limit::ControlWaiting, accept::CONTROL_WAITING_MAX),
             (Limit::Tunnels, l2tp.max_tunnels),
             (Limit::Sessions, config.max_sessions()),
-            (Limit::OutsideNetworks, OUTSIDE_MAX),
+            (Limit::OutsideNetworks, NON_POOL_NETWORKS_MAX),
             (
                 Limit::SharedNetworks,
                 holdfast_cluster::limits::SHARED_NETWORKS_MAX,
@@ -372,11 +373,16 @@ impl SharedState {
 }
 
 /// Builds the IPv4 and IPv6 pools, and marks the networks that the table has in use.
-fn stocks(config: &Config, cluster: Option<&dyn ClusterView>, table: &Table, now: Duration) -> Stocks {
+fn build_pools(
+    config: &Config,
+    cluster: Option<&dyn ClusterView>,
+    table: &Table,
+    now: Duration,
+) -> AddressPools {
     let mut pools = Pools::new(&config.pools, &config.users);
     let mut prefixes = Prefixes::new(&config.pools, &config.users);
-    pools.set_same_user(SameUser::of(config));
-    prefixes.set_same_user(SameUser::of(config));
+    pools.set_user_matcher(UserNameMatcher::from_config(config));
+    prefixes.set_user_matcher(UserNameMatcher::from_config(config));
     if let Some(cluster) = cluster {
         let wait = isolation::wait(cluster.isolation_limit());
         pools.set_isolation_wait(wait);
@@ -384,7 +390,7 @@ fn stocks(config: &Config, cluster: Option<&dyn ClusterView>, table: &Table, now
     }
     pools.seed(table, now);
     prefixes.seed(table, now);
-    Stocks {
+    AddressPools {
         pools: Arc::new(Mutex::new(pools)),
         prefixes: Arc::new(Mutex::new(prefixes)),
     }

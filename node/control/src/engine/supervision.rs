@@ -1,7 +1,7 @@
 //! Contains panics. A state machine that has panicked is dropped, and a new one is restored from the row.
 //!
 //! actix restarts an actor that has stopped, but not one that has panicked, so each engine runs its state machine
-//! inside [`contain`].
+//! inside [`catch_panic`].
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
@@ -13,10 +13,10 @@ pub const PANICS_MAX: usize = 30;
 pub const PANIC_WINDOW: Duration = Duration::from_secs(60);
 
 /// How many consecutive restores may panic before the actor is closed.
-pub const BIRTHS_MAX: u32 = 5;
+pub const FAILED_RESTORES_MAX: u32 = 5;
 
 /// Runs `work` on a core; `None` if it panicked, after which the core must be dropped.
-pub fn contain<R>(work: impl FnOnce() -> R) -> Option<R> {
+pub fn catch_panic<R>(work: impl FnOnce() -> R) -> Option<R> {
     // Unwind safety: the caller drops whatever the closure has touched, and the row is the source of truth.
     catch_unwind(AssertUnwindSafe(work)).ok()
 }
@@ -34,7 +34,7 @@ impl PanicHistory {
         self.recent.retain(|at| now.saturating_sub(*at) < PANIC_WINDOW);
         self.recent.push(now);
         self.births_failed += 1;
-        self.recent.len() > PANICS_MAX || self.births_failed > BIRTHS_MAX
+        self.recent.len() > PANICS_MAX || self.births_failed > FAILED_RESTORES_MAX
     }
 
     /// Records that the core has handled an input without a panic.
@@ -52,9 +52,9 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_is_contained_and_a_result_passes() {
-        assert_eq!(contain(|| 7), Some(7));
-        assert_eq!(contain(|| -> u8 { panic!("contained by design") }), None);
+    fn panic_returns_none_and_success_returns_the_result() {
+        assert_eq!(catch_panic(|| 7), Some(7));
+        assert_eq!(catch_panic(|| -> u8 { panic!("contained by design") }), None);
     }
 
     #[test]
@@ -73,9 +73,9 @@ mod tests {
     }
 
     #[test]
-    fn births_that_keep_failing_are_a_loop() {
+    fn consecutive_failed_restores_are_a_panic_loop() {
         let mut history = PanicHistory::default();
-        assert!((0..BIRTHS_MAX).all(|_| !history.panicked(at(1))));
+        assert!((0..FAILED_RESTORES_MAX).all(|_| !history.panicked(at(1))));
         assert!(history.panicked(at(1)));
     }
 

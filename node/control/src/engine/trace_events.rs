@@ -4,28 +4,28 @@ use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 
 use holdfast_cluster::records::{Reason, SessionRow};
-use holdfast_io::packet_capture::Tapped;
+use holdfast_io::packet_capture::CapturedPacket;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::session::{Denial, Grant, Session};
 use holdfast_management::support::{
-    Call, LineIds, Subject, TraceEvent, data_message, disconnect_reasons, frame_in_words,
-    frame_without_secrets,
+    LineIds, TraceEvent, TraceSubject, TracedControlMessage, data_message, disconnect_reasons,
+    frame_in_words, frame_without_secrets,
 };
 use holdfast_ppp::frame;
 use holdfast_ppp::iana::protocol;
 use holdfast_protocol::{SessionIds, TunnelId};
 use holdfast_runtime::table::forwarding::address;
 
-use super::SharedState;
+use super::ControlPlaneState;
 
 /// How many trace lines of a session are buffered until its user name is known.
-const EARLY_MAX: usize = 64;
+const BUFFERED_LINES_MAX: usize = 64;
 /// How long buffered lines stay valid, in microseconds.
-const EARLY_US: u64 = 120_000_000;
+const BUFFERED_LINE_MAX_AGE_US: u64 = 120_000_000;
 
 /// A session event that can be traced.
 #[derive(Debug)]
-pub enum Said<'a> {
+pub enum SessionEvent<'a> {
     /// A frame from the subscriber.
     Came(&'a [u8]),
     /// A frame to the subscriber.
@@ -34,7 +34,7 @@ pub enum Said<'a> {
     Words(String),
 }
 
-impl Said<'_> {
+impl SessionEvent<'_> {
     /// The event for the end of the PPP link.
     pub fn over(reason: &Reason) -> Self {
         Self::Words(format!(
@@ -46,13 +46,13 @@ impl Said<'_> {
     /// The event for an accepted or rejected login.
     pub fn decided(decision: &Result<Grant, Denial>) -> Self {
         Self::Words(match decision {
-            Ok(grant) => format!("login accepted: {}", granted(grant)),
+            Ok(grant) => format!("login accepted: {}", describe_grant(grant)),
             Err(Denial { reason, .. }) => disconnect_reasons::cause(reason.why(), &reason.detail),
         })
     }
 }
 
-fn granted(grant: &Grant) -> String {
+fn describe_grant(grant: &Grant) -> String {
     let networks = [grant.link_prefix, grant.delegated_prefix].into_iter().flatten();
     let address = grant.address.map(|address| address.to_string());
     let mut what: Vec<String> = address
@@ -66,13 +66,19 @@ fn granted(grant: &Grant) -> String {
 
 /// The trace buffer of one session.
 #[derive(Debug, Default)]
-pub struct Traced {
+pub struct TraceBuffer {
     early: VecDeque<TraceEvent>,
 }
 
-impl Traced {
+impl TraceBuffer {
     /// Reports or buffers an event. It must be called only while a trace is active.
-    pub fn note(&mut self, shared: &SharedState, ids: SessionIds, core: &Session, said: &Said<'_>) {
+    pub fn note(
+        &mut self,
+        shared: &ControlPlaneState,
+        ids: SessionIds,
+        core: &Session,
+        said: &SessionEvent<'_>,
+    ) {
         let row = core.row();
         let mut subject = subscriber(shared, ids.0, row);
         if subject.user.is_empty() {
@@ -88,13 +94,13 @@ impl Traced {
         if is_watched {
             let early = std::mem::take(&mut self.early).into_iter();
             // Skip old lines that an earlier trace has left in the buffer.
-            for mut early in early.filter(|early| early.at_us + EARLY_US >= line.at_us) {
+            for mut early in early.filter(|early| early.at_us + BUFFERED_LINE_MAX_AGE_US >= line.at_us) {
                 early.who = subject.name();
                 tracer.tell(&subject, &early);
             }
             tracer.tell(&subject, &line);
         } else {
-            if self.early.len() == EARLY_MAX {
+            if self.early.len() == BUFFERED_LINES_MAX {
                 self.early.pop_front();
             }
             self.early.push_back(line);
@@ -103,29 +109,29 @@ impl Traced {
 }
 
 fn line(
-    shared: &SharedState,
+    shared: &ControlPlaneState,
     ids: SessionIds,
     row: &SessionRow,
-    subject: &Subject,
-    said: &Said<'_>,
+    subject: &TraceSubject,
+    said: &SessionEvent<'_>,
 ) -> TraceEvent {
     let tunnel = shared.directory.tunnel(ids.0);
     // The frames of an L2TPv3 session get an L2TPv2 header too, which Wireshark decodes without the session's setup.
     let theirs = tunnel.as_ref().map_or(0, |tunnel| tunnel.peer_tunnel as u16);
     let (text, datagram) = match said {
-        Said::Words(text) => (text.clone(), Vec::new()),
-        Said::Came(frame) => {
+        SessionEvent::Words(text) => (text.clone(), Vec::new()),
+        SessionEvent::Came(frame) => {
             let octets = data_message(ids.0.get(), ids.1.get(), &frame_without_secrets(frame));
             (frame_in_words(frame), octets)
         }
-        Said::Sent(frame) => {
+        SessionEvent::Sent(frame) => {
             let octets = data_message(theirs, row.peer_session_id as u16, &frame_without_secrets(frame));
             (frame_in_words(frame), octets)
         }
     };
     TraceEvent {
         session: ids.1.get().into(),
-        came: matches!(said, Said::Came(_)),
+        came: matches!(said, SessionEvent::Came(_)),
         text,
         datagram,
         ..of_tunnel(shared, ids.0, subject)
@@ -133,7 +139,7 @@ fn line(
 }
 
 /// Traces a subscriber's data packet.
-pub fn note_packet(shared: &SharedState, copy: &Tapped) {
+pub fn trace_packet(shared: &ControlPlaneState, copy: &CapturedPacket) {
     let Some(facts) = shared.directory.session(copy.session.0, copy.session.1) else {
         return;
     };
@@ -143,9 +149,9 @@ pub fn note_packet(shared: &SharedState, copy: &Tapped) {
     };
     let frame = frame::encode(protocol, &copy.packet);
     let said = if copy.came {
-        Said::Came(&frame)
+        SessionEvent::Came(&frame)
     } else {
-        Said::Sent(&frame)
+        SessionEvent::Sent(&frame)
     };
     let subject = subscriber(shared, copy.session.0, &facts.row);
     let line = TraceEvent {
@@ -156,7 +162,7 @@ pub fn note_packet(shared: &SharedState, copy: &Tapped) {
 }
 
 /// Reports how many data packets the trace has missed.
-pub fn note_missed(shared: &SharedState, packets: u64) {
+pub fn report_missed_packets(shared: &ControlPlaneState, packets: u64) {
     let line = TraceEvent {
         at_us: shared.clock.unix().as_micros() as u64,
         node: shared.config.load().node.id.get(),
@@ -168,24 +174,29 @@ pub fn note_missed(shared: &SharedState, packets: u64) {
 }
 
 /// Traces a tunnel's control message. It must be called only while a trace is active.
-pub fn note_control(shared: &SharedState, tunnel: TunnelId, came: bool, datagram: &[u8]) {
-    note_call(shared, tunnel, came, Call::read(datagram));
+pub fn trace_control(shared: &ControlPlaneState, tunnel: TunnelId, came: bool, datagram: &[u8]) {
+    trace_decoded_control(shared, tunnel, came, TracedControlMessage::read(datagram));
 }
 
 /// Traces a control message that ride-through discards.
-pub(super) fn discarded(shared: &SharedState, tunnel: TunnelId, datagram: &[u8]) {
+pub(super) fn trace_discarded(shared: &ControlPlaneState, tunnel: TunnelId, datagram: &[u8]) {
     if shared.table.published().tracer.is_active() {
-        let mut call = Call::read(datagram);
+        let mut call = TracedControlMessage::read(datagram);
         call.text = call
             .text
             .map(|text| text + " (acknowledged and discarded: no quorum)");
-        note_call(shared, tunnel, true, call);
+        trace_decoded_control(shared, tunnel, true, call);
     }
 }
 
-fn note_call(shared: &SharedState, tunnel: TunnelId, came: bool, call: Call) {
+fn trace_decoded_control(
+    shared: &ControlPlaneState,
+    tunnel: TunnelId,
+    came: bool,
+    call: TracedControlMessage,
+) {
     let Some(text) = call.text else { return };
-    let subject = Subject {
+    let subject = TraceSubject {
         calling_number: call.calling_number,
         ..subject(shared, tunnel)
     };
@@ -199,17 +210,23 @@ fn note_call(shared: &SharedState, tunnel: TunnelId, came: bool, call: Call) {
 }
 
 /// Traces a LAC's first message, or the refusal of that message.
-pub fn note_first(shared: &SharedState, lac: SocketAddr, local: SocketAddr, came: bool, datagram: &[u8]) {
+pub fn trace_initial_message(
+    shared: &ControlPlaneState,
+    lac: SocketAddr,
+    local: SocketAddr,
+    came: bool,
+    datagram: &[u8],
+) {
     let tracer = &shared.table.published().tracer;
     if !tracer.is_active() {
         return;
     }
-    let call = Call::read(datagram);
+    let call = TracedControlMessage::read(datagram);
     let Some(text) = call.text else { return };
-    let subject = Subject {
+    let subject = TraceSubject {
         lac: if came { call.host_name } else { Vec::new() },
         lac_address: Some(lac.ip()),
-        ..Subject::default()
+        ..TraceSubject::default()
     };
     let line = TraceEvent {
         at_us: shared.clock.unix().as_micros() as u64,
@@ -225,7 +242,7 @@ pub fn note_first(shared: &SharedState, lac: SocketAddr, local: SocketAddr, came
     tracer.tell(&subject, &line);
 }
 
-fn of_tunnel(shared: &SharedState, tunnel: TunnelId, subject: &Subject) -> TraceEvent {
+fn of_tunnel(shared: &ControlPlaneState, tunnel: TunnelId, subject: &TraceSubject) -> TraceEvent {
     let facts = shared.directory.tunnel(tunnel);
     let local = facts.as_ref().and_then(|facts| facts.local);
     TraceEvent {
@@ -239,9 +256,9 @@ fn of_tunnel(shared: &SharedState, tunnel: TunnelId, subject: &Subject) -> Trace
     }
 }
 
-fn subscriber(shared: &SharedState, tunnel: TunnelId, row: &SessionRow) -> Subject {
+fn subscriber(shared: &ControlPlaneState, tunnel: TunnelId, row: &SessionRow) -> TraceSubject {
     let line = LineIds::of(row);
-    Subject {
+    TraceSubject {
         circuit_id: line.circuit_id.to_vec(),
         remote_id: line.remote_id.to_vec(),
         site: SessionKind::of(row).site_name().to_owned(),
@@ -252,13 +269,13 @@ fn subscriber(shared: &SharedState, tunnel: TunnelId, row: &SessionRow) -> Subje
     }
 }
 
-fn subject(shared: &SharedState, tunnel: TunnelId) -> Subject {
+fn subject(shared: &ControlPlaneState, tunnel: TunnelId) -> TraceSubject {
     let facts = shared.directory.tunnel(tunnel);
-    Subject {
+    TraceSubject {
         lac: facts
             .as_ref()
             .map_or_else(Vec::new, |facts| facts.host_name.to_vec()),
         lac_address: facts.map(|facts| facts.peer.ip()),
-        ..Subject::default()
+        ..TraceSubject::default()
     }
 }

@@ -16,7 +16,7 @@ use holdfast_cluster::commands::{ChangeTunnel, ExtendedCommand, ExtensionChange,
 use holdfast_cluster::records::{Caller, Reason, TunnelState, Why};
 use holdfast_cluster::{Initiator, Life, Refusal};
 use holdfast_dataplane::TunnelShared;
-use holdfast_lns::reason::{self, End};
+use holdfast_lns::reason::{self, SessionEnd};
 use holdfast_lns::ride_through::audit::Audit;
 use holdfast_lns::tunnel::{Command, SessionRequest, Tunnel};
 use holdfast_lns::{Now, terminate_cause};
@@ -25,28 +25,31 @@ use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{call_result, error_code};
 use holdfast_protocol::message::Cdn;
 use holdfast_protocol::{SessionId, TunnelId};
-use holdfast_runtime::members::handover::UnderWayFlag;
-use holdfast_runtime::messages::{Image, Onwards, SessionOrder, ShardInput, TunnelOrder, session_row};
+use holdfast_runtime::members::handover::InProgressFlag;
+use holdfast_runtime::messages::{
+    OutboundCallResult, SessionCommand, ShardInput, TunnelCommand, TunnelSnapshot, session_row,
+};
 use holdfast_runtime::table::ReplyTo;
 use holdfast_telemetry::metrics::Counter;
 
-use super::lcp_terminate::{self, Goodbye};
+use super::lcp_terminate::{self, TunnelTeardown};
 use super::shard::reclaim_tunnel;
-use super::supervision::{PanicHistory, contain};
+use super::supervision::{PanicHistory, catch_panic};
 use super::{
-    Mail, Output, SessionInput, ShardContext, SharedState, TimerKey, accept, dialler, session, sites,
+    ActorMessage, ControlPlaneState, Output, SessionInput, ShardContext, TimerKey, accept, dialler, session,
+    sites,
 };
 
 const LOG_TARGET: &str = "holdfast::actors::tunnel";
 
 /// How many commands may wait until the tunnel is restored. Further commands are dropped.
-const ORDERS_WAITING_MAX: usize = 16;
+const PENDING_COMMANDS_MAX: usize = 16;
 
 /// An input of a [`TunnelEngine`].
 #[derive(Debug)]
 pub enum TunnelInput {
     /// Start, or start again, from these rows.
-    Restore(Box<Image>),
+    Restore(Box<TunnelSnapshot>),
     /// The supervisor has restarted the actor, or the actor replaces one that has used the current
     /// generation.
     Restarted,
@@ -68,16 +71,16 @@ pub enum TunnelInput {
     /// A request from one of the tunnel's sessions.
     Request(SessionId, SessionRequest),
     /// A command from a session, an operator or another part of the node.
-    Order(TunnelOrder),
+    Order(TunnelCommand),
     /// An input for one of the tunnel's sessions. It goes through the tunnel, because the session's actor
     /// exists only after the tunnel is restored.
     ForSession(SessionId, Box<SessionInput>),
     /// Send the next Terminate-Requests.
-    Goodbye(Box<Goodbye>),
+    Goodbye(Box<TunnelTeardown>),
 }
 
-impl From<TunnelOrder> for TunnelInput {
-    fn from(order: TunnelOrder) -> Self {
+impl From<TunnelCommand> for TunnelInput {
+    fn from(order: TunnelCommand) -> Self {
         Self::Order(order)
     }
 }
@@ -100,11 +103,11 @@ pub struct TunnelEngine {
     panics: PanicHistory,
     give_up: bool,
     /// Whether the tunnel has work in progress that another owner would have to start again.
-    under_way: UnderWayFlag,
+    under_way: InProgressFlag,
     /// Sessions whose PPP negotiation was under way when the tunnel was restored.
     begun: BTreeSet<SessionId>,
     /// Commands that arrived while there was no core.
-    waiting: Vec<TunnelOrder>,
+    waiting: Vec<TunnelCommand>,
     /// The tunnel's subscribers are being sent Terminate-Requests.
     closing: bool,
     audit: Option<Box<Audit>>,
@@ -113,7 +116,7 @@ pub struct TunnelEngine {
 }
 
 /// Restores a tunnel from its rows, and starts an actor for it if it has none.
-pub(super) fn start(shard: &ShardContext, image: Box<Image>) {
+pub(super) fn start(shard: &ShardContext, image: Box<TunnelSnapshot>) {
     let Some(id) = image.row.id() else { return };
     let at_once = match shard.has_tunnel(id) {
         true => Some(image),
@@ -121,7 +124,7 @@ pub(super) fn start(shard: &ShardContext, image: Box<Image>) {
     };
     start_actor(shard, id);
     if let Some(image) = at_once {
-        shard.tell_tunnel(id, TunnelInput::Restore(image));
+        shard.send_to_tunnel(id, TunnelInput::Restore(image));
     }
 }
 
@@ -129,15 +132,15 @@ pub(super) fn start(shard: &ShardContext, image: Box<Image>) {
 pub(super) fn start_due(shard: &ShardContext) {
     let due = shard.takeover.borrow_mut().take_due();
     for (id, image) in due {
-        shard.tell_tunnel(id, TunnelInput::Restore(image));
+        shard.send_to_tunnel(id, TunnelInput::Restore(image));
     }
 }
 
 /// Starts an actor that requests a new generation from the table, retrying if necessary, and then restores
 /// the tunnel.
-pub(super) fn start_with_new_life(shard: &ShardContext, id: TunnelId) {
+pub(super) fn start_with_new_generation(shard: &ShardContext, id: TunnelId) {
     start_actor(shard, id);
-    shard.tell_tunnel(id, TunnelInput::Restarted);
+    shard.send_to_tunnel(id, TunnelInput::Restarted);
 }
 
 fn start_actor(shard: &ShardContext, id: TunnelId) {
@@ -167,13 +170,13 @@ fn stop_sessions(shard: &ShardContext, tunnel: TunnelId, gone: impl Fn(SessionId
 
 /// Tells a switched session why its outbound call was not placed. If the reason is empty, the session may retry at
 /// once.
-pub(super) fn not_brought(shared: &SharedState, caller: &Caller, reason: Reason) {
+pub(super) fn report_call_not_placed(shared: &ControlPlaneState, caller: &Caller, reason: Reason) {
     if let Some(ids) = caller.ids() {
-        let onwards = Onwards {
+        let onwards = OutboundCallResult {
             attempt: caller.attempt,
             outcome: Err(Arc::new(reason)),
         };
-        shared.order_session(ids, SessionOrder::Onwards(Box::new(onwards)));
+        shared.order_session(ids, SessionCommand::Onwards(Box::new(onwards)));
     }
 }
 
@@ -182,7 +185,7 @@ impl TunnelEngine {
     pub fn new(shard: Rc<ShardContext>, id: TunnelId) -> Self {
         let departures = shard.shared.gate.departures.clone();
         Self {
-            under_way: UnderWayFlag::new(departures, id.group()),
+            under_way: InProgressFlag::new(departures, id.group()),
             shard,
             id,
             begun: BTreeSet::new(),
@@ -211,7 +214,7 @@ impl TunnelEngine {
             TunnelInput::Datagram(..) if self.shard.is_paused() => {}
             TunnelInput::Datagram(from, datagram) => {
                 self.trace(true, &datagram);
-                let (from, doubt) = (from.unwrap_or(self.peer), self.doubt());
+                let (from, doubt) = (from.unwrap_or(self.peer), self.doubt_period());
                 let is_recovered = self.shard.shared.table.published().is_recovered();
                 self.run(|core, now| {
                     core.set_doubt(doubt);
@@ -225,7 +228,7 @@ impl TunnelEngine {
             TunnelInput::Verdict {
                 revision, refusal, ..
             } => {
-                self.resume(|core, now| core.handle_verdict(now, revision, refusal));
+                self.run_without_limit_check(|core, now| core.handle_verdict(now, revision, refusal));
             }
             TunnelInput::Removed(refusal) => {
                 let refusal = refusal.map(|refusal| refusal.to_string());
@@ -239,13 +242,13 @@ impl TunnelEngine {
                 self.run(|core, now| core.handle_timeout(now));
             }
             TunnelInput::Request(session, request) => {
-                self.resume(|core, now| core.handle_request(now, session, request));
+                self.run_without_limit_check(|core, now| core.handle_request(now, session, request));
             }
-            TunnelInput::Order(order) => self.on_order(order),
-            TunnelInput::ForSession(session, input) => self.shard.tell_session((self.id, session), *input),
-            TunnelInput::Goodbye(goodbye) => self.say_goodbye(goodbye),
+            TunnelInput::Order(order) => self.on_tunnel_command(order),
+            TunnelInput::ForSession(session, input) => self.shard.send_to_session((self.id, session), *input),
+            TunnelInput::Goodbye(goodbye) => self.continue_teardown(goodbye),
         }
-        self.follow_outage();
+        self.audit_after_outage();
     }
 
     /// Runs `work` on the core, and carries out the core's commands. A panic drops the core.
@@ -253,18 +256,18 @@ impl TunnelEngine {
         if let Some(core) = &mut self.core {
             core.refuse_calls(self.shard.shared.calls_refused(self.id, &self.profile));
         }
-        self.resume(work);
+        self.run_without_limit_check(work);
     }
 
     /// Like [`Self::run`], but skips the check of the call limits. Only for work that cannot start a call.
-    fn resume(&mut self, work: impl FnOnce(&mut Tunnel, Now)) {
+    fn run_without_limit_check(&mut self, work: impl FnOnce(&mut Tunnel, Now)) {
         let Some(mut core) = self.core.take() else { return };
         let now = self.shard.now();
         let max_sessions = self.shard.shared.config.load().l2tp.max_sessions_per_tunnel;
         let shared = self.shared.clone();
         let holds_calls = self.shard.shared.gate.departures.holds_calls(self.id.group());
         let v3 = core.is_v3().then(|| self.v3_settings()).flatten();
-        let survived = contain(|| {
+        let survived = catch_panic(|| {
             if let Some(settings) = v3 {
                 core.set_v3(settings);
             }
@@ -292,7 +295,7 @@ impl TunnelEngine {
         self.core = Some(core);
         self.set_timer(deadline);
         for command in commands {
-            self.carry_out(command);
+            self.execute_core_command(command);
         }
     }
 
@@ -321,7 +324,7 @@ impl TunnelEngine {
         self.shard.emit(Output::Restart);
     }
 
-    fn carry_out(&mut self, command: Command) {
+    fn execute_core_command(&mut self, command: Command) {
         match command {
             Command::Transmit(_) if self.shard.is_paused() => {}
             Command::Transmit(datagram) => self.transmit(datagram),
@@ -349,14 +352,16 @@ impl TunnelEngine {
             Command::Audit => self.start_audit(),
             Command::SessionAccepted { session, serial } => {
                 self.shard
-                    .tell_session((self.id, session), SessionOrder::Accepted(serial));
+                    .send_to_session((self.id, session), SessionCommand::Accepted(serial));
             }
-            Command::NotBrought { caller, reason } => not_brought(&self.shard.shared, &caller, reason),
+            Command::NotBrought { caller, reason } => {
+                report_call_not_placed(&self.shard.shared, &caller, reason)
+            }
             Command::PseudowireRefused(result) => {
                 self.on_call_refused(Box::default(), reason::of_refused_pseudowire(None, &result.text))
             }
             Command::CallRefused(call, reason) => self.on_call_refused(call, reason),
-            Command::TunnelRefused(reason) => self.turned_away(reason, None),
+            Command::TunnelRefused(reason) => self.record_refusal(reason, None),
             Command::CircuitUp(session) => self.on_circuit_up(session),
             Command::Established => {
                 let _span = self.span();
@@ -407,7 +412,7 @@ impl TunnelEngine {
         self.shard.shared.table.propose_extended(reply, command);
         if is_planted(Bug::OutputBeforeAcceptance) {
             let refusal = None;
-            self.shard.tell_tunnel(
+            self.shard.send_to_tunnel(
                 self.id,
                 TunnelInput::Verdict {
                     life,
@@ -431,7 +436,7 @@ impl TunnelEngine {
     }
 
     fn clear_replaced(&mut self, session: SessionId) {
-        let end = End {
+        let end = SessionEnd {
             terminate_cause: terminate_cause::ADMIN_RESET,
             reason: reason::of(Why::Replaced, ""),
         };
@@ -439,7 +444,7 @@ impl TunnelEngine {
     }
 
     /// Clears the outbound leg of a switched session that has ended.
-    fn clear_brought(&mut self, session: SessionId, reason: Option<&Reason>) {
+    fn clear_outbound_leg(&mut self, session: SessionId, reason: Option<&Reason>) {
         let is_lost = reason.is_some_and(|reason| reason.why() == Why::LineLost);
         let result = match is_lost {
             true => call_result::LOSS_OF_CARRIER,
@@ -447,7 +452,7 @@ impl TunnelEngine {
         };
         let text = reason.map_or(&[][..], |reason| &reason.detail);
         let cdn = Cdn::new(ResultCode::with_error(result, error_code::NONE, text));
-        let end = End {
+        let end = SessionEnd {
             terminate_cause: terminate_cause::USER_REQUEST,
             reason: reason.cloned().unwrap_or_default(),
         };
@@ -455,7 +460,7 @@ impl TunnelEngine {
     }
 
     /// Restores a session from its row, which is read once all earlier proposals are decided.
-    fn bear_session(&self, session: SessionId) {
+    fn restore_session(&self, session: SessionId) {
         let shared = self.shard.shared.clone();
         let tunnel = self.id;
         let node = shared.clone();
@@ -466,9 +471,9 @@ impl TunnelEngine {
         });
     }
 
-    fn clear(&mut self, session: SessionId, text: &'static str, end: End) {
+    fn clear(&mut self, session: SessionId, text: &'static str, end: SessionEnd) {
         let result = ResultCode::with_error(call_result::ADMINISTRATIVE, error_code::NONE, text);
-        lcp_terminate::to(&self.shard, (self.id, session));
+        lcp_terminate::send_terminate_request(&self.shard, (self.id, session));
         self.run(|core, now| core.disconnect(now, session, Cdn::new(result), end));
     }
 
@@ -478,14 +483,14 @@ impl TunnelEngine {
         let is_over = |core: &Tunnel| matches!(core.state(), TunnelState::Closing | TunnelState::Closed);
         if !self.core.as_deref().is_some_and(is_over) && !std::mem::replace(&mut self.closing, true) {
             self.shard.closing.borrow_mut().insert(self.id);
-            self.say_goodbye(Box::new(Goodbye::new(&self.shard, self.id, result, cause)));
+            self.continue_teardown(Box::new(TunnelTeardown::new(&self.shard, self.id, result, cause)));
         }
     }
 
-    fn say_goodbye(&mut self, mut goodbye: Box<Goodbye>) {
-        match goodbye.send_portion(&self.shard) {
+    fn continue_teardown(&mut self, mut goodbye: Box<TunnelTeardown>) {
+        match goodbye.send_batch(&self.shard) {
             Some(pause) => {
-                let mail = Mail::Tunnel(self.id, TunnelInput::Goodbye(goodbye));
+                let mail = ActorMessage::Tunnel(self.id, TunnelInput::Goodbye(goodbye));
                 self.shard.emit(Output::Later(pause, mail));
             }
             None => {
@@ -495,51 +500,53 @@ impl TunnelEngine {
         }
     }
 
-    fn on_order(&mut self, order: TunnelOrder) {
+    fn on_tunnel_command(&mut self, order: TunnelCommand) {
         // Sessions are restored with their tunnel in any case.
-        let waits =
-            self.core.is_none() && !matches!(order, TunnelOrder::BearSession(_) | TunnelOrder::Describe(_));
-        if waits && self.waiting.len() < ORDERS_WAITING_MAX {
+        let waits = self.core.is_none()
+            && !matches!(order, TunnelCommand::BearSession(_) | TunnelCommand::Describe(_));
+        if waits && self.waiting.len() < PENDING_COMMANDS_MAX {
             self.waiting.push(order);
         } else {
-            self.carry_out_order(order);
+            self.execute_tunnel_command(order);
         }
     }
 
-    fn carry_out_order(&mut self, order: TunnelOrder) {
+    fn execute_tunnel_command(&mut self, order: TunnelCommand) {
         match order {
-            TunnelOrder::Close(result, cause) => self.close(result, cause),
-            TunnelOrder::CloseSpare => self.run(|core, now| core.close_spare(now)),
-            TunnelOrder::GiveWay => self.run(|core, now| core.give_way(now)),
-            TunnelOrder::Probe => self.run(|core, now| core.probe(now)),
-            TunnelOrder::Abandon => self.run(|core, now| core.abandon(now)),
-            TunnelOrder::ClearReplaced(session) => self.clear_replaced(session),
-            TunnelOrder::BearSession(session) => self.bear_session(session),
-            TunnelOrder::GiveUpSession(session) => {
+            TunnelCommand::Close(result, cause) => self.close(result, cause),
+            TunnelCommand::CloseSpare => self.run(|core, now| core.close_spare(now)),
+            TunnelCommand::GiveWay => self.run(|core, now| core.give_way(now)),
+            TunnelCommand::Probe => self.run(|core, now| core.probe(now)),
+            TunnelCommand::Abandon => self.run(|core, now| core.abandon(now)),
+            TunnelCommand::ClearReplaced(session) => self.clear_replaced(session),
+            TunnelCommand::BearSession(session) => self.restore_session(session),
+            TunnelCommand::GiveUpSession(session) => {
                 self.shard.shared.metrics.count(Counter::PanicLoops);
                 self.clear(session, "internal error", terminate_cause::NAS_ERROR.into());
             }
-            TunnelOrder::ClearUndecodable(session, why) => {
+            TunnelCommand::ClearUndecodable(session, why) => {
                 let text = "cannot decode the session's stored state";
-                let end = End {
+                let end = SessionEnd {
                     terminate_cause: terminate_cause::ADMIN_RESET,
                     reason: reason::of(why, text),
                 };
                 self.clear(session, text, end);
             }
-            TunnelOrder::ClearRefused(session, user) => {
+            TunnelCommand::ClearRefused(session, user) => {
                 let text = "no address available";
                 let detail = "the session table repeatedly rejected the subscriber's addresses";
-                let end = End {
+                let end = SessionEnd {
                     terminate_cause: terminate_cause::NAS_ERROR,
-                    reason: reason::of_user(reason::of(Why::AddressInUse, detail), &user),
+                    reason: reason::with_user(reason::of(Why::AddressInUse, detail), &user),
                 };
                 self.clear(session, text, end);
             }
-            TunnelOrder::Bring(bring) => self.run(|core, now| core.bring(now, *bring)),
-            TunnelOrder::GiveUpBrought(caller) => self.run(|core, now| core.give_up_brought(now, caller)),
-            TunnelOrder::ClearBrought(session, reason) => self.clear_brought(session, reason.as_deref()),
-            TunnelOrder::CallSite(name) => {
+            TunnelCommand::Bring(bring) => self.run(|core, now| core.bring(now, *bring)),
+            TunnelCommand::GiveUpBrought(caller) => self.run(|core, now| core.give_up_brought(now, caller)),
+            TunnelCommand::ClearBrought(session, reason) => {
+                self.clear_outbound_leg(session, reason.as_deref())
+            }
+            TunnelCommand::CallSite(name) => {
                 let config = self.shard.shared.config.load_full();
                 if let Some(site) = config
                     .site(&name)
@@ -548,33 +555,33 @@ impl TunnelEngine {
                     self.run(|core, now| sites::place_call(core, now, site));
                 }
             }
-            TunnelOrder::OpenCircuit(circuit) => self.run(|core, now| core.open_circuit(now, &circuit)),
-            TunnelOrder::UpdateCircuit(session, circuit) => {
+            TunnelCommand::OpenCircuit(circuit) => self.run(|core, now| core.open_circuit(now, &circuit)),
+            TunnelCommand::UpdateCircuit(session, circuit) => {
                 self.run(|core, now| core.update_circuit(now, session, &circuit))
             }
-            TunnelOrder::ReserveNumbers(session, from) => {
+            TunnelCommand::ReserveNumbers(session, from) => {
                 self.run(|core, now| core.reserve_circuit_numbers(now, session, from))
             }
-            TunnelOrder::ClearCircuit(session, why, detail) => {
-                let end = End {
+            TunnelCommand::ClearCircuit(session, why, detail) => {
+                let end = SessionEnd {
                     terminate_cause: terminate_cause::ADMIN_RESET,
                     reason: reason::of(why, detail),
                 };
                 self.clear(session, "the pseudowire was reset", end);
             }
-            TunnelOrder::ClearSite(session) => {
-                let end = End {
+            TunnelCommand::ClearSite(session) => {
+                let end = SessionEnd {
                     terminate_cause: terminate_cause::ADMIN_RESET,
                     reason: reason::of(Why::SiteSpare, ""),
                 };
                 self.clear(session, "the call is no longer needed", end);
             }
-            TunnelOrder::Cross(sccrq) => self.run(|core, now| core.cross(now, &sccrq)),
+            TunnelCommand::Cross(sccrq) => self.run(|core, now| core.cross(now, &sccrq)),
             // The operator may have stopped waiting.
-            TunnelOrder::Describe(answer) => {
+            TunnelCommand::Describe(answer) => {
                 _ = self.core.as_ref().map(|core| answer.send(core.unacknowledged()))
             }
-            TunnelOrder::InjectPanic => self.run(|core, _| panic!("injected into tunnel {}", core.id())),
+            TunnelCommand::InjectPanic => self.run(|core, _| panic!("injected into tunnel {}", core.id())),
         }
     }
 }

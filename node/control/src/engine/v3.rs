@@ -12,17 +12,17 @@ use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::throttled;
 
 use super::accept::protocol_secret;
-use super::{ShardContext, SharedState};
+use super::{ControlPlaneState, ShardContext};
 
 const LOG_TARGET: &str = "holdfast::actors::v3";
 
 /// Whether all members can take over an L2TPv3 tunnel.
-pub(super) fn is_supported(shared: &SharedState) -> bool {
+pub(super) fn is_supported(shared: &ControlPlaneState) -> bool {
     shared.table.published().version() >= L2TPV3_FROM
 }
 
 /// Generates the router ID, ID suffix and nonce for a new control connection.
-pub(super) fn fresh(shard: &ShardContext, config: &Config) -> Local {
+pub(super) fn new_local_params(shard: &ShardContext, config: &Config) -> Local {
     let id_suffix = shard.entropy.borrow_mut().next_u16();
     Local {
         router_id: config.router_id(),
@@ -34,7 +34,7 @@ pub(super) fn fresh(shard: &ShardContext, config: &Config) -> Local {
 /// Returns a tunnel's L2TPv3 settings, or `None` if its `[[lac]]` or `[[site]]` has been removed. If a
 /// `[[lac]]` has been renamed, the section that now matches the peer applies.
 pub(super) fn settings(
-    shared: &SharedState,
+    shared: &ControlPlaneState,
     tunnel: TunnelId,
     initiator: Initiator,
     profile: &str,
@@ -68,7 +68,7 @@ pub(super) fn settings(
 
 /// Counts and logs a message that failed the digest check. The peer gets no reply, so this is the operator's
 /// only evidence.
-pub(super) fn report_digest(shared: &SharedState, peer: SocketAddr, error: DigestError) {
+pub(super) fn report_digest(shared: &ControlPlaneState, peer: SocketAddr, error: DigestError) {
     shared.metrics.count(Counter::DigestRefused);
     throttled!(
         of Some(peer.ip()) => warn,

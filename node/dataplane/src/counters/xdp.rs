@@ -7,7 +7,7 @@ use crate::ledger::{self, Counts};
 /// A [`crate::xdp::FlowEntry`] in the kernel's map: one direction of a session.
 #[derive(Debug, Default)]
 #[repr(C)]
-pub struct FastSlot {
+pub struct XdpSlot {
     /// The fields before the counters.
     pub way: [AtomicU8; 32],
     /// Packet and byte counters. Only the kernel writes them.
@@ -17,7 +17,7 @@ pub struct FastSlot {
     limit: AtomicU64,
 }
 
-impl FastSlot {
+impl XdpSlot {
     /// Overwrites an unused slot with the bytes of a [`crate::xdp::FlowEntry`].
     pub fn fill(&self, bytes: [u8; 64]) {
         let (way, rest) = bytes.split_at(self.way.len());
@@ -37,9 +37,9 @@ impl FastSlot {
 
 /// The XDP map slots that hold the counters of one session.
 #[derive(Clone, Copy, Debug)]
-pub struct FastSlots {
+pub struct XdpSlots {
     /// The upstream slot, then the downstream slot.
-    pub directions: &'static [FastSlot; 2],
+    pub directions: &'static [XdpSlot; 2],
     /// Packets dropped by the rate limit, upstream then downstream. The fast path leaves all other drops to
     /// the slow path.
     pub policed: &'static [AtomicU64; 2],
@@ -47,7 +47,7 @@ pub struct FastSlots {
 
 /// Packet and byte counts, and the number of packets dropped by the rate limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Counted {
+pub(super) struct XdpTotals {
     pub(super) counts: Counts,
     pub(super) policed: [u64; 2],
 }
@@ -55,20 +55,20 @@ pub(super) struct Counted {
 /// The current and the replaced XDP slots of a session. A session gets new slots whenever it changes. Most
 /// sessions never change once they carry traffic, so `earlier` needs no allocation.
 #[derive(Debug, Default)]
-pub(super) struct Fast {
-    pub(super) current: Option<FastSlots>,
-    earlier: Option<Box<Earlier>>,
+pub(super) struct XdpCounters {
+    pub(super) current: Option<XdpSlots>,
+    earlier: Option<Box<ReplacedSlots>>,
 }
 
 #[derive(Debug, Default)]
-struct Earlier {
+struct ReplacedSlots {
     /// Replaced slots in which in-flight packets may still be counted.
-    retiring: Vec<FastSlots>,
-    ended: Counted,
+    retiring: Vec<XdpSlots>,
+    ended: XdpTotals,
 }
 
-impl Counted {
-    pub(super) fn plus(self, slots: &FastSlots) -> Self {
+impl XdpTotals {
+    pub(super) fn plus(self, slots: &XdpSlots) -> Self {
         let more = std::array::from_fn(|at| slots.directions[at / 2].counted[at % 2].load(Relaxed));
         Self {
             counts: ledger::sum(self.counts, more),
@@ -77,18 +77,18 @@ impl Counted {
     }
 }
 
-impl Fast {
-    pub(super) fn counted(&self) -> Counted {
+impl XdpCounters {
+    pub(super) fn totals(&self) -> XdpTotals {
         let earlier = self
             .earlier
             .as_ref()
-            .map(|earlier| earlier.retiring.iter().fold(earlier.ended, Counted::plus));
+            .map(|earlier| earlier.retiring.iter().fold(earlier.ended, XdpTotals::plus));
         self.current
             .iter()
-            .fold(earlier.unwrap_or_default(), Counted::plus)
+            .fold(earlier.unwrap_or_default(), XdpTotals::plus)
     }
 
-    pub(super) fn begin(&mut self, slots: FastSlots) {
+    pub(super) fn begin(&mut self, slots: XdpSlots) {
         if let Some(replaced) = self.current.replace(slots) {
             self.earlier.get_or_insert_default().retiring.push(replaced);
         }
@@ -96,8 +96,8 @@ impl Fast {
 
     /// Releases `slots` and returns the sum over all released slots, or `None` if `slots` do not belong to
     /// this session.
-    pub(super) fn end(&mut self, slots: FastSlots) -> Option<Counts> {
-        let is_meant = |known: &mut FastSlots| std::ptr::eq(known.policed, slots.policed);
+    pub(super) fn end(&mut self, slots: XdpSlots) -> Option<Counts> {
+        let is_meant = |known: &mut XdpSlots| std::ptr::eq(known.policed, slots.policed);
         if self.current.take_if(is_meant).is_none() {
             let retiring = &mut self.earlier.as_mut()?.retiring;
             retiring.extract_if(.., is_meant).next()?;
@@ -107,7 +107,7 @@ impl Fast {
         earlier.ended = earlier.ended.plus(&slots);
         let ended = earlier.ended;
         self.earlier
-            .take_if(|earlier| earlier.retiring.is_empty() && ended == Counted::default());
+            .take_if(|earlier| earlier.retiring.is_empty() && ended == XdpTotals::default());
         Some(ended.counts)
     }
 }
@@ -116,8 +116,8 @@ impl Fast {
 mod tests {
     use super::*;
 
-    fn slots(packets: u64) -> FastSlots {
-        let slots = FastSlots {
+    fn slots(packets: u64) -> XdpSlots {
+        let slots = XdpSlots {
             directions: Box::leak(Box::default()),
             policed: Box::leak(Box::default()),
         };
@@ -127,19 +127,19 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_lost_or_counted_twice_when_slots_end_in_any_order() {
-        let expected = Counted {
+    fn totals_stay_exact_when_slots_are_released_in_any_order() {
+        let expected = XdpTotals {
             counts: [0, 0, 12, 0],
             policed: [24, 0],
         };
         for order in [[0, 1, 2], [2, 1, 0], [1, 2, 0]] {
-            let (mut fast, all) = (Fast::default(), [0, 5, 7].map(slots));
+            let (mut fast, all) = (XdpCounters::default(), [0, 5, 7].map(slots));
             all.into_iter().for_each(|slots| fast.begin(slots));
             let sums = order.map(|at| {
                 let sum = fast.end(all[at]);
                 // Simulate reuse of the slots by another session.
                 all[at].directions[1].counted[0].store(1_000, Relaxed);
-                assert_eq!((fast.end(all[at]), fast.counted()), (None, expected));
+                assert_eq!((fast.end(all[at]), fast.totals()), (None, expected));
                 sum
             });
             assert_eq!(sums[2], Some(expected.counts));

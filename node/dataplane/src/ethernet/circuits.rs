@@ -7,16 +7,16 @@ use std::time::Duration;
 
 use holdfast_protocol::{SessionIds, v3};
 
-use super::frame::{self, ADDRESSES, HEADER, PADDED, TAG, Tag};
+use super::frame::{self, ADDRESSES, HEADER, MIN_FRAME_LEN, TAG, Tag};
 use super::{CircuitEntry, Vlan};
-use crate::routes::AssignedMap;
+use crate::routes::TrustedKeyMap;
 use crate::{DropReason, header};
 
 /// Number of slots per trunk: one for each VLAN ID, and slot 0 for the whole port.
 const SLOTS: usize = 4_096;
 
 /// Interval at which an unanswered request for sequence numbers is repeated.
-const ASK_AGAIN: Duration = Duration::from_millis(200);
+const SEQUENCE_REQUEST_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 type Slots = Box<[Option<SessionIds>]>;
 
@@ -46,7 +46,7 @@ pub struct Circuit {
 /// All Ethernet pseudowires of a shard, indexed by session, by static key and by VLAN.
 #[derive(Debug, Default)]
 pub struct Circuits {
-    by_session: AssignedMap<u32, Circuit>,
+    by_session: TrustedKeyMap<u32, Circuit>,
     /// Static pseudowires by key. A key has several sessions only until the duplicates are closed.
     fixed: HashMap<StaticKey, Vec<SessionIds>>,
     /// The attached pseudowires of each trunk. A node has few trunks.
@@ -92,7 +92,7 @@ impl Circuit {
         };
         let length = frame::retag(frame, rest..frame.len(), tag, out).ok_or(DropReason::TooBig)?;
         // The frame must still have the minimum size if the switch removes the tag.
-        let padded = length.max(PADDED + tag.map_or(0, |_| TAG));
+        let padded = length.max(MIN_FRAME_LEN + tag.map_or(0, |_| TAG));
         out[length..padded].fill(0);
         Ok(padded)
     }
@@ -115,7 +115,7 @@ impl Circuit {
 
     /// Whether it is time to repeat the request for sequence numbers, which may have been lost.
     pub fn asks_again(&mut self, now: Duration) -> bool {
-        let is_due = now >= self.asked + ASK_AGAIN;
+        let is_due = now >= self.asked + SEQUENCE_REQUEST_RETRY_INTERVAL;
         if is_due {
             self.asked = now;
         }
@@ -196,7 +196,7 @@ impl Circuits {
         match self.get_mut(ids) {
             Some(known) => {
                 let before = std::mem::replace(&mut known.entry, entry).fixed;
-                self.forget_key(ids, before);
+                self.remove_static_key(ids, before);
             }
             None => _ = self.by_session.insert(v3::session_id(ids), Circuit::new(entry)),
         }
@@ -228,10 +228,10 @@ impl Circuits {
     pub(crate) fn remove(&mut self, ids: SessionIds) {
         self.attach(ids, false);
         let removed = self.by_session.remove(&v3::session_id(ids));
-        self.forget_key(ids, removed.and_then(|circuit| circuit.entry.fixed));
+        self.remove_static_key(ids, removed.and_then(|circuit| circuit.entry.fixed));
     }
 
-    fn forget_key(&mut self, ids: SessionIds, key: Option<StaticKey>) {
+    fn remove_static_key(&mut self, ids: SessionIds, key: Option<StaticKey>) {
         if let Some(Entry::Occupied(mut sessions)) = key.map(|key| self.fixed.entry(key)) {
             sessions.get_mut().retain(|known| *known != ids);
             if sessions.get().is_empty() {

@@ -5,7 +5,7 @@ use std::ops::Range;
 use super::{Mac, Vlan};
 use crate::DropReason;
 use crate::offload::split::{Split, finish_checksum};
-use crate::offload::vnet::{Kind, VnetHeader};
+use crate::offload::vnet::{GsoType, VnetHeader};
 
 /// Combined length of the destination and source MAC addresses.
 pub const ADDRESSES: usize = 12;
@@ -14,7 +14,7 @@ pub const HEADER: usize = ADDRESSES + 2;
 /// Length of a VLAN tag.
 pub const TAG: usize = 4;
 /// Minimum frame length. Shorter frames are padded (V-02).
-pub const PADDED: usize = 60;
+pub const MIN_FRAME_LEN: usize = 60;
 
 const CUSTOMER_TAG: [u8; 2] = [0x81, 0x00];
 const SERVICE_TAG: [u8; 2] = [0x88, 0xa8];
@@ -27,7 +27,7 @@ pub struct Tag(pub [u8; TAG]);
 /// A frame from a trunk as a packet socket delivers it. The outer tag is stripped, the checksum may be
 /// partial, and several frames of a flow may be merged (GRO).
 #[derive(Debug)]
-pub struct Received<'a> {
+pub struct ReceivedFrame<'a> {
     bytes: &'a [u8],
     /// For a merged frame: the offset of the IP packet, and how to segment it.
     split: Option<(usize, Split)>,
@@ -56,7 +56,7 @@ impl Tag {
     }
 }
 
-impl<'a> Received<'a> {
+impl<'a> ReceivedFrame<'a> {
     /// Completes a partial checksum, or prepares the segmentation of a merged frame.
     ///
     /// # Errors
@@ -65,7 +65,7 @@ impl<'a> Received<'a> {
         if bytes.len() < HEADER {
             return Err(DropReason::MalformedFrame);
         }
-        if offload.kind == Kind::Whole {
+        if offload.kind == GsoType::Whole {
             finish_checksum(offload, bytes).map_err(|_| DropReason::TrunkOffload)?;
             return Ok(Self { bytes, split: None });
         }
@@ -152,12 +152,12 @@ pub fn retag(frame: &[u8], rest: Range<usize>, tag: Option<Tag>, out: &mut [u8])
 /// RARP request (RFC 903), like those that hypervisors send after a migration.
 pub fn announcement(host: Mac, vlan: Option<Vlan>, out: &mut [u8]) -> usize {
     const RARP_REQUEST: [u8; 10] = [0x80, 0x35, 0, 1, 0x08, 0x00, 6, 4, 0, 3];
-    let mut frame = [0; PADDED];
+    let mut frame = [0; MIN_FRAME_LEN];
     let parts: [&[u8]; 6] = [&[0xff; 6], &host, &RARP_REQUEST, &host, &[0; 4], &host];
     frame
         .iter_mut()
         .zip(parts.into_iter().flatten())
         .for_each(|(to, byte)| *to = *byte);
     let tag = vlan.map(|vlan| Tag::of(vlan, None));
-    retag(&frame, ADDRESSES..PADDED, tag, out).expect("the buffer holds a minimum-size frame")
+    retag(&frame, ADDRESSES..MIN_FRAME_LEN, tag, out).expect("the buffer holds a minimum-size frame")
 }

@@ -22,12 +22,12 @@ const FREE: u64 = 0;
 /// The learned MAC addresses of one pseudowire. Each slot holds an address, followed by the low 16 bits of
 /// the second in which it was last seen.
 #[derive(Debug)]
-pub struct Stations {
+pub struct MacTable {
     slots: Box<[AtomicU64]>,
     has_changed: AtomicBool,
 }
 
-impl Stations {
+impl MacTable {
     /// Creates a table for about `addresses` entries. It has twice as many slots, to keep collisions rare.
     pub fn new(addresses: usize) -> Self {
         Self {
@@ -54,9 +54,9 @@ impl Stations {
         let is_free = |slot: &&AtomicU64| slot.load(Relaxed) == FREE;
         let is_idle = |slot: &&AtomicU64| age(slot.load(Relaxed), now) > AGE_IDLE_S;
         let slot = self
-            .probes(key)
+            .candidate_slots(key)
             .find(is_free)
-            .or_else(|| self.probes(key).find(is_idle));
+            .or_else(|| self.candidate_slots(key).find(is_idle));
         slot.inspect(|slot| self.set(slot, entry)).is_some()
     }
 
@@ -104,13 +104,13 @@ impl Stations {
     }
 
     fn find(&self, key: u64) -> Option<&AtomicU64> {
-        self.probes(key)
+        self.candidate_slots(key)
             .find(|slot| slot.load(Relaxed) & !u64::from(u16::MAX) == key)
     }
 
     /// Returns the slots in which `key` can be stored. A peer that chooses colliding addresses fills only its
     /// own table, and each frame still costs only [`PROBES`] steps.
-    fn probes(&self, key: u64) -> impl Iterator<Item = &AtomicU64> {
+    fn candidate_slots(&self, key: u64) -> impl Iterator<Item = &AtomicU64> {
         let hash = (key >> u16::BITS).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> u32::BITS;
         let first = ((hash * (self.slots.len() - PROBES + 1) as u64) >> u32::BITS) as usize;
         self.slots[first..first + PROBES].iter()

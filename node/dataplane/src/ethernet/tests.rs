@@ -3,17 +3,17 @@ use std::time::Duration;
 
 use holdfast_protocol::v3::{Format, Transport};
 
-use super::frame::{Received, Tag, announcement};
+use super::frame::{ReceivedFrame, Tag, announcement};
 use super::*;
-use crate::offload::vnet::{Kind, VnetHeader};
+use crate::offload::vnet::{GsoType, VnetHeader};
 use crate::samples::entries::{SHARDS, format, peer, pseudowire, session, session_id, tunnel, tunnel_id};
-use crate::uplink::{self, Policy, Uplink};
+use crate::uplink::{self, ShardPolicy, UplinkAction};
 use crate::{DropReason, ForwardingTable, TableUpdate, checksum};
 
 const NOW: Duration = Duration::from_secs(1_000);
 const HOST: Mac = [2, 0, 0, 0, 0, 1];
 const UNICAST: Mac = [2, 0, 0, 0, 0, 2];
-const POLICY: Policy = Policy {
+const POLICY: ShardPolicy = ShardPolicy {
     shard: 0,
     shards: SHARDS,
     own_address: std::net::Ipv4Addr::UNSPECIFIED,
@@ -31,7 +31,7 @@ fn entry(vlan: u16, carries_tag: bool) -> CircuitEntry {
         link_control: false,
         fixed: None,
         previous_cookie: None,
-        stations: Arc::new(Stations::new(8)),
+        stations: Arc::new(MacTable::new(8)),
     }
 }
 
@@ -68,7 +68,7 @@ fn add(table: &mut ForwardingTable, id: u16, (transport, open): (Transport, bool
 
 /// Classifies a data message of a static pseudowire. Returns its tunnel or the drop reason, or `None` if no
 /// static pseudowire matches.
-fn judge(
+fn classify_static_message(
     table: &mut ForwardingTable,
     from: SocketAddr,
     to: &str,
@@ -85,13 +85,13 @@ fn judge(
             &mut message,
             1,
         )? {
-            Uplink::Ethernet {
+            UplinkAction::Ethernet {
                 session,
                 frame: place,
             } if message[place.clone()] == frame(UNICAST, &[]) => {
                 Ok(table.tunnel_of(table.session(session)).id.get())
             }
-            Uplink::Drop(reason) => Err(reason),
+            UplinkAction::Drop(reason) => Err(reason),
             other => panic!("{other:?}"),
         },
     )
@@ -115,10 +115,10 @@ fn v_02_a_short_frame_is_padded_and_one_without_a_header_is_dropped() {
 #[test]
 fn v_43_no_frame_passes_before_the_session_is_open() {
     for (open, expected) in [
-        (false, Uplink::Drop(DropReason::NotOpen)),
+        (false, UplinkAction::Drop(DropReason::NotOpen)),
         (
             true,
-            Uplink::Ethernet {
+            UplinkAction::Ethernet {
                 session: 0,
                 frame: 16..76,
             },
@@ -141,7 +141,7 @@ fn v_43_no_frame_passes_before_the_session_is_open() {
 }
 
 #[test]
-fn v_44_no_frame_chooses_its_vlan() {
+fn v_44_tags_from_the_peer_cannot_select_another_vlan() {
     let (theirs, ours) = ([0x81, 0, 0xa3, 0xe7], [0x81, 0, 0, 7]);
     let (mut port, mut vlan) = (Circuit::new(entry(7, false)), Circuit::new(entry(7, true)));
     assert_eq!(
@@ -172,7 +172,7 @@ fn v_44_no_frame_chooses_its_vlan() {
 }
 
 #[test]
-fn v_47_keyed_ipv6_takes_any_session_id_and_either_cookie() {
+fn v_47_keyed_ipv6_accepts_any_session_id_and_either_cookie() {
     let (mut table, from) = (
         ForwardingTable::new(&[]),
         "[2001:db8::1]:0".parse::<SocketAddr>().expect("an address"),
@@ -187,16 +187,25 @@ fn v_47_keyed_ipv6_takes_any_session_id_and_either_cookie() {
     };
     add(&mut table, 5, (Transport::Ip, true), circuit);
     assert_eq!(
-        judge(&mut table, from, "2001:db8::2", u32::MAX, 0xc0),
+        classify_static_message(&mut table, from, "2001:db8::2", u32::MAX, 0xc0),
         Some(Ok(5))
     );
-    assert_eq!(judge(&mut table, from, "2001:db8::2", 1, 0xb0), Some(Ok(5)));
     assert_eq!(
-        judge(&mut table, from, "2001:db8::2", 1, 0xa0),
+        classify_static_message(&mut table, from, "2001:db8::2", 1, 0xb0),
+        Some(Ok(5))
+    );
+    assert_eq!(
+        classify_static_message(&mut table, from, "2001:db8::2", 1, 0xa0),
         Some(Err(DropReason::Cookie))
     );
-    assert_eq!(judge(&mut table, from, "2001:db8::2", 0, 0xc0), None);
-    assert_eq!(judge(&mut table, from, "2001:db8::3", 1, 0xc0), None);
+    assert_eq!(
+        classify_static_message(&mut table, from, "2001:db8::2", 0, 0xc0),
+        None
+    );
+    assert_eq!(
+        classify_static_message(&mut table, from, "2001:db8::3", 1, 0xc0),
+        None
+    );
 }
 
 #[test]
@@ -216,12 +225,12 @@ fn v_48_two_static_peers_may_use_the_same_session_id() {
         );
     }
     assert_eq!(
-        peers.map(|peer| judge(&mut table, peer, "192.0.2.1", 1, 0xc0)),
+        peers.map(|peer| classify_static_message(&mut table, peer, "192.0.2.1", 1, 0xc0)),
         [Some(Ok(5)), Some(Ok(6)), None]
     );
     table.apply(TableUpdate::RemoveTunnel(tunnel_id(5)));
     assert_eq!(
-        peers.map(|peer| judge(&mut table, peer, "192.0.2.1", 1, 0xc0)),
+        peers.map(|peer| classify_static_message(&mut table, peer, "192.0.2.1", 1, 0xc0)),
         [None, Some(Ok(6)), None]
     );
 }
@@ -252,7 +261,7 @@ fn broadcasts_are_limited_in_each_direction_and_bpdus_do_not_pass() {
 }
 
 #[test]
-fn only_an_attached_pseudowire_takes_the_frames_of_its_vlan() {
+fn only_an_attached_pseudowire_receives_frames_of_its_vlan() {
     let (mut table, ids) = (ForwardingTable::new(&[]), (tunnel_id(4), session_id(10)));
     add(&mut table, 4, (Transport::Udp, true), entry(7, false));
     let tags = [
@@ -273,8 +282,8 @@ fn only_an_attached_pseudowire_takes_the_frames_of_its_vlan() {
 }
 
 #[test]
-fn stations_are_bounded_and_age() {
-    let (stations, mac) = (Stations::new(256), |number: u16| {
+fn mac_table_is_bounded_and_entries_expire() {
+    let (stations, mac) = (MacTable::new(256), |number: u16| {
         [2, 0, 0, 0, (number >> 8) as u8, number as u8]
     });
     assert!((0..256).all(|number| stations.learn(mac(number), NOW)));
@@ -315,7 +324,7 @@ fn an_announcement_is_a_tagged_rarp_request() {
 }
 
 #[test]
-fn a_merged_frame_is_cut_behind_its_tags() {
+fn tagged_gro_frame_is_segmented_correctly() {
     let (addresses, inner) = ([10, 9, 0, 1, 10, 9, 0, 2], [0x81, 0, 0, 5, 8, 0]);
     let pseudo = |length: usize| checksum::sum(&addresses) + 6 + length as u32;
     let ip = [&[0x45, 0, 0, 50, 0, 1, 0x40, 0, 64, 6, 0, 0][..], &addresses].concat();
@@ -327,14 +336,14 @@ fn a_merged_frame_is_cut_behind_its_tags() {
     .concat();
     let mut merged = [&UNICAST[..], &HOST, &inner, &ip, &tcp, b"0123456789"].concat();
     let offload = VnetHeader {
-        kind: Kind::Tcp4,
+        kind: GsoType::Tcp4,
         needs_checksum: true,
         segment: 6,
         checksum_start: 38,
         checksum_offset: 16,
         ..VnetHeader::default()
     };
-    let received = Received::new(&offload, &mut merged).expect("it can be cut");
+    let received = ReceivedFrame::new(&offload, &mut merged).expect("it can be cut");
     assert_eq!(received.frames(), 2);
     for (number, payload) in [&b"012345"[..], b"6789"].into_iter().enumerate() {
         let mut out = [0; 100];

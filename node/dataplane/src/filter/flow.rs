@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use crate::ip::{self, ICMP, ICMPV6, TCP, UDP, View};
+use crate::ip::{self, ICMP, ICMPV6, IpHeaderView, TCP, UDP};
 
 /// IPv6 extension headers that can precede the transport header (RFC 8200 §4.1).
 const HOP_BY_HOP: u8 = 0;
@@ -61,7 +61,7 @@ impl Flow {
     /// Extracts the fields of a packet whose IP header is `view`. Returns `None` if the transport header is
     /// unreadable: the extension headers are malformed or too many, the first fragment is too short, or a
     /// later fragment would overwrite the header (RFC 1858 §3).
-    pub fn of(view: &View, packet: &[u8]) -> Option<Self> {
+    pub fn of(view: &IpHeaderView, packet: &[u8]) -> Option<Self> {
         let location = TransportLocation::of(view, packet)?;
         Some(Self {
             source: view.source,
@@ -96,7 +96,7 @@ pub struct TransportLocation {
 
 impl TransportLocation {
     /// Locates the transport header. Returns `None` if the extension headers are malformed or too many.
-    pub fn of(view: &View, packet: &[u8]) -> Option<Self> {
+    pub fn of(view: &IpHeaderView, packet: &[u8]) -> Option<Self> {
         let (protocol, at) = (view.protocol, view.header);
         if view.source.is_ipv4() {
             let (_, offset) = ip::fragment_word(packet);
@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     fn flow(packet: &[u8]) -> Option<Flow> {
-        Flow::of(&View::parse(packet).expect("well formed"), packet)
+        Flow::of(&IpHeaderView::parse(packet).expect("well formed"), packet)
     }
 
     fn tcp_v4() -> Vec<u8> {
@@ -175,7 +175,7 @@ mod tests {
 
     /// Builds a UDP packet from port 5 to port 53 with these extension headers. Each is given as its type and
     /// its bytes without the Next Header field.
-    fn behind(extensions: &[(u8, &[u8])]) -> Vec<u8> {
+    fn udp_with_extension_headers(extensions: &[(u8, &[u8])]) -> Vec<u8> {
         let mut packet = Vec::new();
         PacketBuilder::ipv6([0x20; 16], [0x2a; 16], 64)
             .udp(5, 53)
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn ports_flags_and_types() {
+    fn extracts_ports_tcp_flags_and_icmp_types() {
         let syn = flow(&tcp_v4()).expect("it hides nothing");
         let tcp = Transport::Tcp {
             source: 4000,
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn behind_extension_headers() {
+    fn finds_the_transport_header_after_extension_headers() {
         let (hop, routing): (&[u8], &[u8]) = (&[0, 0, 0, 0, 0, 0, 0], &[1; 15]);
         let authentication: &[u8] = &[1; 11];
         for extensions in [
@@ -235,21 +235,26 @@ mod tests {
             ],
             &[(DESTINATION, hop); EXTENSIONS_MAX],
         ] {
-            let found = flow(&behind(extensions)).expect("it hides nothing");
+            let found = flow(&udp_with_extension_headers(extensions)).expect("it hides nothing");
             assert_eq!(
                 (found.protocol, found.ports()),
                 (UDP, Some((5, 53))),
                 "{extensions:?}"
             );
         }
-        assert_eq!(flow(&behind(&[(DESTINATION, hop); EXTENSIONS_MAX + 1])), None);
-        let mut cut = behind(&[(HOP_BY_HOP, hop)]);
+        assert_eq!(
+            flow(&udp_with_extension_headers(
+                &[(DESTINATION, hop); EXTENSIONS_MAX + 1]
+            )),
+            None
+        );
+        let mut cut = udp_with_extension_headers(&[(HOP_BY_HOP, hop)]);
         cut[41] = 200;
         assert_eq!(flow(&cut), None, "longer than the packet");
     }
 
     #[test]
-    fn later_fragments_and_those_that_hide_something() {
+    fn later_fragments_parse_but_tiny_and_overlapping_ones_do_not() {
         let transport = |packet: &[u8]| flow(packet).map(|flow| flow.transport);
         let mut later = tcp_v4();
         later[7] = 2;
@@ -267,7 +272,10 @@ mod tests {
         for (offset, expected) in [(0, None), (185, Some(Transport::Elsewhere))] {
             let header =
                 Ipv6FragmentHeader::new(UDP.into(), offset.try_into().expect("thirteen bits"), true, 7);
-            let found = transport(&behind(&[(FRAGMENT, &header.to_bytes()[1..])]));
+            let found = transport(&udp_with_extension_headers(&[(
+                FRAGMENT,
+                &header.to_bytes()[1..],
+            )]));
             let first = Transport::Udp {
                 source: 5,
                 destination: 53,

@@ -39,18 +39,18 @@ impl FromStr for Rule {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let mut words = text.split_ascii_whitespace().peekable();
-        let action = choice(&mut words, &[("permit", Action::Permit), ("deny", Action::Deny)])?;
+        let action = parse_keyword(&mut words, &[("permit", Action::Permit), ("deny", Action::Deny)])?;
         let directions = [
             ("in", Some(Direction::In)),
             ("out", Some(Direction::Out)),
             ("both", None),
         ];
-        let direction = choice(&mut words, &directions)?;
+        let direction = parse_keyword(&mut words, &directions)?;
         let protocol = protocol(words.next().unwrap_or_default())?;
-        choice(&mut words, &[("from", ())])?;
-        let from = end(&mut words, direction != Some(Direction::Out))?;
-        choice(&mut words, &[("to", ())])?;
-        let to = end(&mut words, direction == Some(Direction::Out))?;
+        parse_keyword(&mut words, &[("from", ())])?;
+        let from = parse_endpoint(&mut words, direction != Some(Direction::Out))?;
+        parse_keyword(&mut words, &[("to", ())])?;
+        let to = parse_endpoint(&mut words, direction == Some(Direction::Out))?;
         let rule = Self {
             action,
             direction,
@@ -59,12 +59,12 @@ impl FromStr for Rule {
             to,
             options: options(&mut words)?,
         };
-        consistent(&rule)?;
+        check_consistency(&rule)?;
         Ok(rule)
     }
 }
 
-fn choice<T: Copy>(words: &mut Words<'_>, choices: &[(&str, T)]) -> Result<T, String> {
+fn parse_keyword<T: Copy>(words: &mut Words<'_>, choices: &[(&str, T)]) -> Result<T, String> {
     let word = words.next().unwrap_or_default();
     let chosen = choices.iter().find(|(name, _)| *name == word);
     chosen.map(|(_, value)| *value).ok_or_else(|| {
@@ -98,7 +98,7 @@ fn protocol(word: &str) -> Result<Option<u8>, String> {
     })
 }
 
-fn end(words: &mut Words<'_>, subscribers: bool) -> Result<End, String> {
+fn parse_endpoint(words: &mut Words<'_>, subscribers: bool) -> Result<End, String> {
     let word = words.next().unwrap_or_default();
     let (address, except) = word.strip_prefix('!').map_or((word, false), |word| (word, true));
     let net = match address {
@@ -175,7 +175,7 @@ fn options(words: &mut Words<'_>) -> Result<Options, String> {
 }
 
 /// Rejects a rule that no packet could ever match.
-fn consistent(rule: &Rule) -> Result<(), String> {
+fn check_consistency(rule: &Rule) -> Result<(), String> {
     let Rule {
         protocol,
         from,
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_rule_says() {
+    fn parses_all_parts_of_a_rule() {
         let read = rule("permit in tcp from assigned 1024-65535 to 192.0.2.0/24 80,443,8000-8080 setup");
         let expected = Rule {
             action: Action::Permit,
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_rule_and_why() {
+    fn invalid_rules_are_rejected_with_a_reason() {
         for (text, why) in [
             ("", "ends where \"permit\", \"deny\" is expected"),
             ("allow in ip from any to any", "\"allow\" where"),

@@ -11,7 +11,7 @@ use super::MAX_ANSWER;
 use super::flow::TransportLocation;
 use super::rule::{ACK, RST, SYN};
 use crate::checksum;
-use crate::ip::{self, IPV4_HEADER, IPV6_HEADER, TCP, View};
+use crate::ip::{self, IPV4_HEADER, IPV6_HEADER, IpHeaderView, TCP};
 
 const FIN: u8 = 0x01;
 const PSH: u8 = 0x08;
@@ -20,7 +20,7 @@ const TCP_HEADER: usize = 20;
 /// Only plain HTTP can be redirected. With TLS, only the real server can reply.
 const HTTP: u16 = 80;
 /// The initial sequence number of every connection.
-const FIRST: u32 = 0x1000_0000;
+const INITIAL_SEQUENCE: u32 = 0x1000_0000;
 /// The advertised receive window. Requests are short, so it can be small.
 const WINDOW: u16 = 16_384;
 const TTL: u8 = 64;
@@ -36,7 +36,7 @@ pub struct Redirect {
 
 /// Describes a reply packet that was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Answered {
+pub struct WrittenReply {
     /// Packet length in bytes.
     pub length: usize,
     /// Whether the packet carries the HTTP redirect.
@@ -57,7 +57,7 @@ pub struct Segment<'a> {
 
 impl<'a> Segment<'a> {
     /// Parses a packet. Returns `None` unless it is a complete TCP segment for port 80.
-    pub fn of(view: &View, packet: &'a [u8]) -> Option<Self> {
+    pub fn of(view: &IpHeaderView, packet: &'a [u8]) -> Option<Self> {
         let location = TransportLocation::of(view, packet)?;
         let more = view.source.is_ipv4() && ip::fragment_word(packet).0;
         let octets = packet.get(location.at..view.length)?;
@@ -92,12 +92,12 @@ impl Redirect {
     }
 
     /// Writes the packet that answers a segment.
-    pub fn answer(&self, segment: &Segment<'_>, out: &mut [u8; MAX_ANSWER]) -> Option<Answered> {
-        let asks = segment.acknowledged == FIRST.wrapping_add(1)
+    pub fn answer(&self, segment: &Segment<'_>, out: &mut [u8; MAX_ANSWER]) -> Option<WrittenReply> {
+        let asks = segment.acknowledged == INITIAL_SEQUENCE.wrapping_add(1)
             && segment.payload.first().is_some_and(u8::is_ascii_uppercase);
         let (flags, number, payload): (u8, u32, &[u8]) = match segment.flags {
             flags if flags & RST != 0 => return None,
-            flags if flags & (SYN | ACK) == SYN => (SYN | ACK, FIRST, &[]),
+            flags if flags & (SYN | ACK) == SYN => (SYN | ACK, INITIAL_SEQUENCE, &[]),
             flags if flags & ACK == 0 || flags & SYN != 0 => return None,
             _ if asks => (PSH | FIN | ACK, segment.acknowledged, &self.response),
             flags if flags & FIN != 0 || !segment.payload.is_empty() => (ACK, segment.acknowledged, &[]),
@@ -109,7 +109,7 @@ impl Redirect {
             .number
             .wrapping_add(segment.payload.len() as u32)
             .wrapping_add(ends);
-        Some(Answered {
+        Some(WrittenReply {
             length: write(segment, flags, (number, next), payload, out),
             redirects: !payload.is_empty(),
         })
@@ -201,12 +201,12 @@ mod tests {
     }
 
     /// Returns the TCP header and payload of the reply, after checking its addresses and checksums.
-    fn answered(packet: &[u8]) -> Option<(TcpHeader, Vec<u8>)> {
-        let view = View::parse(packet).expect("well formed");
+    fn reply_to(packet: &[u8]) -> Option<(TcpHeader, Vec<u8>)> {
+        let view = IpHeaderView::parse(packet).expect("well formed");
         let segment = Segment::of(&view, packet).expect("one for port 80");
         let mut out = [0xee; MAX_ANSWER];
-        let Answered { length, redirects } = Redirect::new(LOCATION).answer(&segment, &mut out)?;
-        let back = View::parse(&out[..length]).expect("well formed");
+        let WrittenReply { length, redirects } = Redirect::new(LOCATION).answer(&segment, &mut out)?;
+        let back = IpHeaderView::parse(&out[..length]).expect("well formed");
         assert_eq!(
             (back.source, back.destination, back.length),
             (view.destination, view.source, length)
@@ -230,9 +230,9 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_connection() {
+    fn handles_handshake_redirect_and_close() {
         for v6 in [false, true] {
-            let (syn_ack, _) = answered(&segment(v6, |tcp| tcp.syn = true, &[])).expect("he may connect");
+            let (syn_ack, _) = reply_to(&segment(v6, |tcp| tcp.syn = true, &[])).expect("he may connect");
             assert!(syn_ack.syn && syn_ack.ack && syn_ack.acknowledgment_number == 78);
             assert_eq!((syn_ack.source_port, syn_ack.destination_port), (80, 4000));
             let first = syn_ack.sequence_number.wrapping_add(1);
@@ -243,12 +243,12 @@ mod tests {
                 }
             };
             assert_eq!(
-                answered(&segment(v6, then(false, first), &[])),
+                reply_to(&segment(v6, then(false, first), &[])),
                 None,
                 "the handshake's end"
             );
             let request = b"GET / HTTP/1.1\r\nHost: example.org\r\n\r\n";
-            let (page, body) = answered(&segment(v6, then(false, first), request)).expect("an answer");
+            let (page, body) = reply_to(&segment(v6, then(false, first), request)).expect("an answer");
             assert!(page.fin && page.psh && page.ack);
             assert_eq!(
                 (page.sequence_number, page.acknowledgment_number),
@@ -258,21 +258,21 @@ mod tests {
             assert!(body.starts_with("HTTP/1.1 302 Found\r\n") && body.ends_with("\r\n\r\n"));
             assert!(body.contains("\r\nLocation: http://portal.example.net/pay\r\n"));
             let end = first.wrapping_add(body.len() as u32 + 1);
-            let (last, rest) = answered(&segment(v6, then(true, end), &[])).expect("his end is acknowledged");
+            let (last, rest) = reply_to(&segment(v6, then(true, end), &[])).expect("his end is acknowledged");
             assert_eq!((last.sequence_number, last.acknowledgment_number), (end, 79));
             assert!(!last.fin && rest.is_empty());
         }
     }
 
     #[test]
-    fn a_request_in_pieces_has_one_answer() {
-        let acknowledged = FIRST + 1;
+    fn segmented_request_gets_only_one_redirect() {
+        let acknowledged = INITIAL_SEQUENCE + 1;
         let piece = |payload: &'static [u8], acknowledged| {
             let change = |tcp: &mut TcpHeader| {
                 tcp.ack = true;
                 tcp.acknowledgment_number = acknowledged;
             };
-            answered(&segment(false, change, payload)).expect("an answer")
+            reply_to(&segment(false, change, payload)).expect("an answer")
         };
         assert!(!piece(b"GET / HT", acknowledged).1.is_empty());
         assert!(piece(b"cookie: x", acknowledged).1.is_empty());
@@ -281,15 +281,15 @@ mod tests {
     }
 
     #[test]
-    fn what_asks_nothing_gets_nothing() {
-        assert_eq!(answered(&segment(false, |tcp| tcp.rst = true, &[])), None);
+    fn resets_and_invalid_segments_get_no_reply() {
+        assert_eq!(reply_to(&segment(false, |tcp| tcp.rst = true, &[])), None);
         let both = |tcp: &mut TcpHeader| (tcp.syn, tcp.ack) = (true, true);
-        assert_eq!(answered(&segment(false, both, &[])), None);
-        assert_eq!(answered(&segment(false, |_| {}, b"GET")), None);
+        assert_eq!(reply_to(&segment(false, both, &[])), None);
+        assert_eq!(reply_to(&segment(false, |_| {}, b"GET")), None);
         let other = |change: fn(&mut Vec<u8>)| {
             let mut packet = segment(false, |tcp| tcp.syn = true, &[]);
             change(&mut packet);
-            let view = View::parse(&packet).expect("well formed");
+            let view = IpHeaderView::parse(&packet).expect("well formed");
             Segment::of(&view, &packet).is_some()
         };
         assert!(other(|_| {}));

@@ -88,12 +88,12 @@ impl Rule {
         };
         self.direction.is_none_or(|own| own == direction)
             && self.protocol.is_none_or(|protocol| protocol == flow.protocol)
-            && from.has(flow.source)
-            && to.has(flow.destination)
-            && self.fits_transport(from, to, flow)
+            && from.matches_address(flow.source)
+            && to.matches_address(flow.destination)
+            && self.matches_transport(from, to, flow)
     }
 
-    fn fits_transport(&self, from: &End, to: &End, flow: &Flow) -> bool {
+    fn matches_transport(&self, from: &End, to: &End, flow: &Flow) -> bool {
         let options = &self.options;
         if flow.transport == Transport::Elsewhere {
             let looks_closer = !(from.ports.is_empty()
@@ -113,27 +113,27 @@ impl Rule {
         };
         let ports = flow.ports();
         !options.fragment
-            && from.has_port(ports.map(|ports| ports.0))
-            && to.has_port(ports.map(|ports| ports.1))
+            && from.matches_port(ports.map(|ports| ports.0))
+            && to.matches_port(ports.map(|ports| ports.1))
             && (!options.established || flags.is_some_and(|flags| flags & (ACK | RST) != 0))
             && (!options.setup || flags.is_some_and(|flags| flags & (SYN | ACK) == SYN))
-            && is_among(&options.icmp_types, kind)
+            && matches_ranges(&options.icmp_types, kind)
     }
 }
 
 impl End {
-    fn has(&self, address: IpAddr) -> bool {
+    fn matches_address(&self, address: IpAddr) -> bool {
         self.net.is_none_or(|net| {
             net.addr().is_ipv4() == address.is_ipv4() && net.contains(&address) != self.except
         })
     }
 
-    fn has_port(&self, port: Option<u16>) -> bool {
-        is_among(&self.ports, port)
+    fn matches_port(&self, port: Option<u16>) -> bool {
+        matches_ranges(&self.ports, port)
     }
 }
 
-fn is_among<T: PartialOrd>(ranges: &[RangeInclusive<T>], value: Option<T>) -> bool {
+fn matches_ranges<T: PartialOrd>(ranges: &[RangeInclusive<T>], value: Option<T>) -> bool {
     ranges.is_empty() || value.is_some_and(|value| ranges.iter().any(|range| range.contains(&value)))
 }
 
@@ -159,14 +159,14 @@ mod tests {
         }
     }
 
-    fn fits(rule: &str, direction: Direction, flow: &Flow) -> bool {
+    fn rule_matches(rule: &str, direction: Direction, flow: &Flow) -> bool {
         rule.parse::<Rule>().expect(rule).fits(direction, flow)
     }
 
     const SUBSCRIBER: &str = "100.64.0.9";
 
     #[test]
-    fn each_condition_counts() {
+    fn every_condition_of_a_rule_must_match() {
         let connect = flow(SUBSCRIBER, "192.0.2.1", TCP, tcp(4000, 443, SYN));
         for (rule, expected) in [
             ("deny in ip from any to any", true),
@@ -184,26 +184,26 @@ mod tests {
             ("deny in tcp from any to any established", false),
             ("deny in ip from any to any frag", false),
         ] {
-            assert_eq!(fits(rule, Direction::In, &connect), expected, "{rule}");
+            assert_eq!(rule_matches(rule, Direction::In, &connect), expected, "{rule}");
         }
         let answer = flow("192.0.2.1", SUBSCRIBER, TCP, tcp(443, 4000, SYN | ACK));
-        assert!(fits(
+        assert!(rule_matches(
             "deny out tcp from any to any established",
             Direction::Out,
             &answer
         ));
-        assert!(!fits(
+        assert!(!rule_matches(
             "deny out tcp from any to any setup",
             Direction::Out,
             &answer
         ));
         let echo = flow(SUBSCRIBER, "192.0.2.1", ICMP, Transport::Icmp(8));
-        assert!(fits(
+        assert!(rule_matches(
             "deny in icmp from any to any icmptypes 0,8",
             Direction::In,
             &echo
         ));
-        assert!(!fits(
+        assert!(!rule_matches(
             "deny in icmp from any to any icmptypes 3-5",
             Direction::In,
             &echo
@@ -211,21 +211,24 @@ mod tests {
     }
 
     #[test]
-    fn one_for_both_ways_changes_its_ends() {
+    fn bidirectional_rule_swaps_source_and_destination_downstream() {
         let rule = "permit both udp from any to 192.0.2.53 53";
         let udp = |source, destination| Transport::Udp { source, destination };
         let asks = flow(SUBSCRIBER, "192.0.2.53", UDP, udp(4000, 53));
         let answers = flow("192.0.2.53", SUBSCRIBER, UDP, udp(53, 4000));
-        assert!(fits(rule, Direction::In, &asks) && fits(rule, Direction::Out, &answers));
-        assert!(!fits(rule, Direction::Out, &asks) && !fits(rule, Direction::In, &answers));
+        assert!(rule_matches(rule, Direction::In, &asks) && rule_matches(rule, Direction::Out, &answers));
+        assert!(!rule_matches(rule, Direction::Out, &asks) && !rule_matches(rule, Direction::In, &answers));
         let other = flow("192.0.2.53", SUBSCRIBER, UDP, udp(54, 53));
-        assert!(!fits(rule, Direction::Out, &other), "a port of the server's");
+        assert!(
+            !rule_matches(rule, Direction::Out, &other),
+            "a port of the server's"
+        );
     }
 
     #[test]
-    fn later_fragments_go_with_what_is_permitted() {
+    fn later_fragments_match_port_rules_only_if_they_permit() {
         let later = flow(SUBSCRIBER, "192.0.2.1", UDP, Transport::Elsewhere);
-        let fits = |rule| fits(rule, Direction::In, &later);
+        let fits = |rule| rule_matches(rule, Direction::In, &later);
         assert!(fits("permit in udp from any to 192.0.2.1 53"));
         assert!(!fits("permit in udp from any to 192.0.2.2 53"));
         assert!(!fits("deny in udp from any to any 53"));

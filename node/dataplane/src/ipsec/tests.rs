@@ -89,7 +89,7 @@ fn an_sccrq_must_arrive_as_the_first_matching_rule_demands() {
 }
 
 #[test]
-fn clients_behind_one_nat_are_told_apart_and_each_gets_its_own_sa() {
+fn clients_behind_one_nat_each_use_their_own_sa() {
     let mut table = table();
     for (id, mark, nat_port, own_port) in [(4, 1, 4500, 1701), (5, 2, 61_000, 52_000)] {
         let (seen_as, _) = table.ipsec().arrival(at(NAT, own_port), LNS, mark, ETHERNET);
@@ -105,7 +105,7 @@ fn clients_behind_one_nat_are_told_apart_and_each_gets_its_own_sa() {
 }
 
 #[test]
-fn ip_protocol_115_counts_as_protected_only_in_routed_mode() {
+fn ip_protocol_115_is_protected_only_in_routed_mode() {
     let table = table();
     let sccrq = [0, 0, 0, 0, 0xc8, 3, 0, 12, 0, 0, 0, 0, 0, 0, 0, 0];
     let is_admitted = |ip, mark, interface| {
@@ -121,7 +121,7 @@ fn ip_protocol_115_counts_as_protected_only_in_routed_mode() {
 }
 
 #[test]
-fn a_new_sa_carries_data_only_after_the_peer_was_heard_through_it() {
+fn a_new_sa_carries_data_only_after_the_peer_has_used_it() {
     let mut table = table();
     open(&mut table, 4, at(NAT, 4500), Some(Mode::Transport));
     assert!(receive(&table, 4, at(NAT, 1701), 1, ETHERNET));

@@ -17,7 +17,7 @@ const FLAGS: u16 = 0x9000;
 /// A position in the key sequence of one direction. Reaching a later position requires deriving every key in
 /// between.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub struct Chain {
+pub struct KeyChain {
     start: [u8; 16],
     /// The key of the last packet.
     key: [u8; 16],
@@ -25,7 +25,7 @@ pub struct Chain {
     next: u64,
 }
 
-impl Chain {
+impl KeyChain {
     /// The position before the first packet (RFC 3079 §3.3).
     pub fn new(start: &[u8; 16]) -> Self {
         Self {
@@ -89,7 +89,7 @@ impl Chain {
     }
 }
 
-impl fmt::Debug for Chain {
+impl fmt::Debug for KeyChain {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Chain({})", self.next)
     }
@@ -119,7 +119,7 @@ mod tests {
 
     #[test]
     fn the_initial_key_is_that_of_rfc_3079_section_3_5_3() {
-        let chain = Chain::new(&0x8b7c_dc14_9b99_3a1b_a118_cb15_3f56_dccb_u128.to_be_bytes());
+        let chain = KeyChain::new(&0x8b7c_dc14_9b99_3a1b_a118_cb15_3f56_dccb_u128.to_be_bytes());
         assert_eq!(
             u128::from_be_bytes(chain.key),
             0x405c_b224_7a79_56e6_e211_007a_e27b_22d4

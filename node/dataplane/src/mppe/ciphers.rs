@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use holdfast_protocol::{Group, SessionIds, TunnelId};
 
-use super::{Checkpoint, Cipher, Debt};
+use super::{Checkpoint, Cipher, SearchBudget};
 
 /// The MPPE ciphers of all sessions. They change only through table updates, and therefore in Raft log order.
 /// That order decides which node a reserved block belongs to.
@@ -12,7 +12,7 @@ use super::{Checkpoint, Cipher, Debt};
 pub struct Ciphers {
     by_group: Vec<BTreeMap<SessionIds, Cipher>>,
     is_anchor: [bool; Group::COUNT],
-    debt: Debt,
+    debt: SearchBudget,
 }
 
 impl Default for Ciphers {
@@ -20,7 +20,7 @@ impl Default for Ciphers {
         Self {
             by_group: vec![BTreeMap::new(); Group::COUNT],
             is_anchor: [false; Group::COUNT],
-            debt: Debt::default(),
+            debt: SearchBudget::default(),
         }
     }
 }
@@ -33,7 +33,7 @@ impl Ciphers {
 
     /// Returns the session's cipher and this thread's key search budget, if the session is anchored at this
     /// node.
-    pub fn get(&mut self, ids: SessionIds) -> Option<(&mut Cipher, &mut Debt)> {
+    pub fn get(&mut self, ids: SessionIds) -> Option<(&mut Cipher, &mut SearchBudget)> {
         let is_anchor = self.is_anchor(ids.0);
         let cipher = self.by_group[ids.0.group().index()].get_mut(&ids)?;
         is_anchor.then_some((cipher, &mut self.debt))

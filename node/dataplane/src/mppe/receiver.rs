@@ -12,7 +12,7 @@ use std::net::{IpAddr, Ipv6Addr};
 
 use rc4::StreamCipher;
 
-use super::chain::{self, COUNTS, Chain};
+use super::chain::{self, COUNTS, KeyChain};
 use crate::ip::{IPV4_HEADER, IPV6_HEADER};
 use crate::{DropReason, checksum};
 
@@ -20,13 +20,13 @@ use crate::{DropReason, checksum};
 const FREE_STEPS: u64 = 8;
 
 /// The per-session limit: steps per millisecond, and the burst size. A step takes about a microsecond.
-const SESSION_RATION: Ration = Ration {
+const SESSION_SEARCH_LIMIT: SearchLimit = SearchLimit {
     per_ms: 64,
     most: 64 * COUNTS as i64,
 };
 
 /// The limit for all sessions of a packet thread together.
-const THREAD_RATION: Ration = Ration {
+const THREAD_SEARCH_LIMIT: SearchLimit = SearchLimit {
     per_ms: 400,
     most: COUNTS as i64,
 };
@@ -46,14 +46,14 @@ const FIRST_SWEEP: u64 = 16 * COUNTS;
 const TESTED: usize = 2 + 60;
 
 #[derive(Clone, Copy)]
-struct Ration {
+struct SearchLimit {
     per_ms: i64,
     most: i64,
 }
 
 /// A leaky bucket of recent key derivations, which limits the time spent on key searches.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Debt {
+pub struct SearchBudget {
     steps: i64,
     at_ms: u64,
 }
@@ -61,12 +61,12 @@ pub struct Debt {
 /// The decryption state of one session.
 #[derive(Clone, Debug)]
 pub struct Receiver {
-    position: Chain,
+    position: KeyChain,
     valid_ms: Option<u64>,
     /// Progress of the key search beyond the next [`COUNTS`] packets. A valid packet ends the search.
-    scout: Option<Chain>,
+    scout: Option<KeyChain>,
     sweep: u64,
-    debt: Debt,
+    debt: SearchBudget,
 }
 
 /// How well decrypted bytes prove that the key was right.
@@ -82,18 +82,18 @@ enum Proof {
 
 impl Receiver {
     /// A receiver that expects the packet at `position`, or any later one.
-    pub fn new(position: Chain) -> Self {
+    pub fn new(position: KeyChain) -> Self {
         Self {
             position,
             valid_ms: None,
             scout: None,
             sweep: FIRST_SWEEP,
-            debt: Debt::default(),
+            debt: SearchBudget::default(),
         }
     }
 
     /// Returns the position after the last valid packet.
-    pub fn position(&self) -> &Chain {
+    pub fn position(&self) -> &KeyChain {
         &self.position
     }
 
@@ -105,7 +105,7 @@ impl Receiver {
     pub fn decrypt(
         &mut self,
         now_ms: u64,
-        shard_debt: &mut Debt,
+        shard_debt: &mut SearchBudget,
         packet: &mut [u8],
         is_own: impl Fn(IpAddr) -> bool,
     ) -> Result<(), DropReason> {
@@ -115,7 +115,8 @@ impl Receiver {
         if is_recent && gap >= COUNTS - LATE_PACKETS {
             return Err(DropReason::SequenceOld);
         }
-        let may_search = self.debt.allows(now_ms, SESSION_RATION) && shard_debt.allows(now_ms, THREAD_RATION);
+        let may_search =
+            self.debt.allows(now_ms, SESSION_SEARCH_LIMIT) && shard_debt.allows(now_ms, THREAD_SEARCH_LIMIT);
         if gap > FREE_STEPS && !may_search {
             return Err(DropReason::Undecryptable);
         }
@@ -136,7 +137,7 @@ impl Receiver {
             tried.advance_to(tried.next() + COUNTS / 2);
             steps += COUNTS / 2 + tried.number_of(count) - tried.next();
             is_valid = try_key(&mut tried, count, body, Proof::Strong, &is_own);
-            self.note_scout(tried);
+            self.save_search_position(tried);
         }
         shard_debt.steps += steps as i64;
         self.debt.steps += (steps / if is_valid { VALID_DISCOUNT } else { 1 }) as i64;
@@ -150,7 +151,7 @@ impl Receiver {
 
     /// Saves the search progress. A forged packet can lead the search past the peer's position, so it
     /// restarts after each sweep.
-    fn note_scout(&mut self, scout: Chain) {
+    fn save_search_position(&mut self, scout: KeyChain) {
         self.scout = (scout.next() - self.position.next() < self.sweep).then_some(scout);
         if self.scout.is_none() {
             self.sweep = self.sweep.saturating_mul(2);
@@ -158,8 +159,8 @@ impl Receiver {
     }
 }
 
-impl Debt {
-    fn allows(&mut self, now_ms: u64, ration: Ration) -> bool {
+impl SearchBudget {
+    fn allows(&mut self, now_ms: u64, ration: SearchLimit) -> bool {
         let elapsed = i64::try_from(now_ms.saturating_sub(self.at_ms)).unwrap_or(i64::MAX);
         self.steps = self
             .steps
@@ -172,7 +173,7 @@ impl Debt {
 
 /// Advances `chain` past the next packet with this count. Decrypts `body` if that key yields a valid packet.
 fn try_key(
-    chain: &mut Chain,
+    chain: &mut KeyChain,
     count: u64,
     body: &mut [u8],
     needed: Proof,

@@ -13,7 +13,7 @@ const DOWN: [u8; 16] = [2; 16];
 const SUBSCRIBER: [u8; 4] = [10, 0, 0, 1];
 
 /// Builds a plaintext packet from `source`, with headroom for the MPPE header.
-fn clear(source: IpAddr) -> Vec<u8> {
+fn plaintext_packet(source: IpAddr) -> Vec<u8> {
     let (protocol, builder) = match source {
         IpAddr::V4(source) => (0x21, PacketBuilder::ipv4(source.octets(), [192, 0, 2, 9], 64)),
         IpAddr::V6(source) => (0x57, PacketBuilder::ipv6(source.octets(), [0x20; 16], 64)),
@@ -27,19 +27,19 @@ fn clear(source: IpAddr) -> Vec<u8> {
 }
 
 /// A subscriber's sender, and the receiver of a node.
-struct Line {
-    peer: Chain,
+struct TestLink {
+    peer: KeyChain,
     receiver: Receiver,
-    thread: Debt,
+    thread: SearchBudget,
     now_ms: u64,
 }
 
-impl Line {
+impl TestLink {
     fn new() -> Self {
         Self {
-            peer: Chain::new(&UP),
-            receiver: Receiver::new(Chain::new(&UP)),
-            thread: Debt::default(),
+            peer: KeyChain::new(&UP),
+            receiver: Receiver::new(KeyChain::new(&UP)),
+            thread: SearchBudget::default(),
             now_ms: 1,
         }
     }
@@ -61,24 +61,24 @@ impl Line {
     }
 
     fn ping(&mut self, lost: u64) -> Result<(), DropReason> {
-        self.send(lost, &clear(SUBSCRIBER.into()))
+        self.send(lost, &plaintext_packet(SUBSCRIBER.into()))
     }
 
     fn forge(&mut self, count: u64) -> Result<(), DropReason> {
-        let mut packet = clear(SUBSCRIBER.into());
+        let mut packet = plaintext_packet(SUBSCRIBER.into());
         packet[..HEADER].copy_from_slice(&(0x9000 | (count % COUNTS) as u16).to_be_bytes());
         self.receive(&mut packet)
     }
 }
 
 #[test]
-fn packets_of_both_families_are_decrypted_across_gaps_and_the_wrap_of_the_count() {
-    let mut line = Line::new();
-    let link_local = clear("fe80::7".parse().expect("an address"));
-    let foreign = clear([198, 51, 100, 1].into());
-    let mut compressed = clear(SUBSCRIBER.into());
+fn decrypts_ipv4_and_ipv6_across_gaps_and_count_wraparound() {
+    let mut line = TestLink::new();
+    let link_local = plaintext_packet("fe80::7".parse().expect("an address"));
+    let foreign = plaintext_packet([198, 51, 100, 1].into());
+    let mut compressed = plaintext_packet(SUBSCRIBER.into());
     compressed.remove(HEADER);
-    let padded = [&clear(SUBSCRIBER.into())[..], &[0; 9]].concat();
+    let padded = [&plaintext_packet(SUBSCRIBER.into())[..], &[0; 9]].concat();
     for lost in [0, 1, 9, 2_000, 3_000, 0, 4_095, 4_096, 8_000] {
         for packet in [&link_local, &foreign, &compressed, &padded] {
             line.now_ms += 2_000;
@@ -89,7 +89,10 @@ fn packets_of_both_families_are_decrypted_across_gaps_and_the_wrap_of_the_count(
 
 #[test]
 fn an_ipv6_packet_from_a_foreign_address_cannot_justify_a_long_jump() {
-    let (mut line, foreign) = (Line::new(), clear("2001:db8::1".parse().expect("an address")));
+    let (mut line, foreign) = (
+        TestLink::new(),
+        plaintext_packet("2001:db8::1".parse().expect("an address")),
+    );
     assert_eq!(line.send(3, &foreign), Ok(()));
     assert_eq!(line.send(100, &foreign), Err(DropReason::Undecryptable));
     line.now_ms += 100;
@@ -98,8 +101,8 @@ fn an_ipv6_packet_from_a_foreign_address_cannot_justify_a_long_jump() {
 
 #[test]
 fn late_replayed_and_malformed_packets_change_nothing() {
-    let mut line = Line::new();
-    let mut late = clear(SUBSCRIBER.into());
+    let mut line = TestLink::new();
+    let mut late = plaintext_packet(SUBSCRIBER.into());
     line.peer.encrypt(&mut late);
     assert_eq!(line.ping(0), Ok(()));
     assert_eq!(line.receive(&mut late.clone()), Err(DropReason::SequenceOld));
@@ -118,8 +121,8 @@ fn late_replayed_and_malformed_packets_change_nothing() {
 }
 
 #[test]
-fn forged_packets_with_every_count_cost_no_genuine_packet_and_little_work() {
-    let mut line = Line::new();
+fn forged_packets_cause_no_loss_and_only_bounded_work() {
+    let mut line = TestLink::new();
     for count in 0..COUNTS {
         assert!(line.forge(count.wrapping_mul(2_731)).is_err());
         assert_eq!(line.ping(count % 3), Ok(()));
@@ -131,8 +134,8 @@ fn forged_packets_with_every_count_cost_no_genuine_packet_and_little_work() {
 }
 
 #[test]
-fn a_peer_that_is_far_ahead_is_found_although_forged_packets_mislead_the_search() {
-    let mut line = Line::new();
+fn key_search_resynchronises_despite_forged_packets() {
+    let mut line = TestLink::new();
     line.peer.advance_to(3 * COUNTS + 77);
     for count in 0..20 {
         line.now_ms += 100;

@@ -21,7 +21,7 @@
 
 use std::ops::Range;
 
-use super::vnet::{Kind, VnetHeader};
+use super::vnet::{GsoType, VnetHeader};
 use crate::checksum;
 use crate::ip::{self, ICMPV6, IPV4_HEADER, IPV6_HEADER, TCP, UDP};
 
@@ -35,7 +35,7 @@ const MAX_LENGTH: usize = 65_535;
 /// Maximum number of flows with an open run.
 const FLOWS: usize = 1024;
 /// Slots per hash bucket. If other flows occupy all of them, the oldest run is closed.
-const WAYS: usize = 4;
+const BUCKET_SLOTS: usize = 4;
 /// Index value that means "no run" or "no piece".
 const NONE: u16 = u16::MAX;
 
@@ -53,7 +53,7 @@ const IPV4_PLAIN: u8 = 0x45;
 /// The protocol and header lengths of a packet that can be coalesced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Layout {
-    kind: Kind,
+    kind: GsoType,
     /// Length of the IP header.
     pub ip: usize,
     /// Combined length of the IP header and the TCP or UDP header.
@@ -62,7 +62,7 @@ pub struct Layout {
 
 /// Classification of a packet for coalescing.
 #[derive(Clone, Copy, Debug)]
-pub enum Form {
+pub enum PacketClass {
     /// The TCP or UDP header directly follows a plain IP header.
     Flow(Layout),
     /// Neither TCP nor UDP.
@@ -108,7 +108,7 @@ struct Run {
 pub struct Coalescer {
     tcp: bool,
     udp: bool,
-    /// Hash table of the runs that can still grow, keyed by flow, with [`WAYS`] slots per bucket.
+    /// Hash table of the runs that can still grow, keyed by flow, with [`BUCKET_SLOTS`] slots per bucket.
     open: [u16; FLOWS],
     runs: Vec<Run>,
     pieces: Vec<Piece>,
@@ -120,7 +120,7 @@ pub struct Coalescer {
 
 /// A GSO packet or a single packet, ready to be written.
 #[derive(Debug)]
-pub struct Joined<'a> {
+pub struct CoalescedPacket<'a> {
     /// The virtio-net header to write before the packet.
     pub header: VnetHeader,
     /// Number of original packets that it contains.
@@ -129,7 +129,7 @@ pub struct Joined<'a> {
     first: u16,
 }
 
-impl Joined<'_> {
+impl CoalescedPacket<'_> {
     /// Returns the packet's buffer range if nothing was merged into it.
     pub fn single(&self) -> Option<Range<usize>> {
         self.pieces().next().filter(|_| self.packets == 1)
@@ -175,19 +175,19 @@ impl Coalescer {
     pub fn add(&mut self, octets: &[u8], place: Range<usize>) {
         debug_assert!(!self.is_full() && self.taken == 0);
         let packet = &octets[place.clone()];
-        let layout = match form(packet) {
-            Form::Flow(layout) => layout,
-            Form::Other => return self.single(place),
-            Form::Hidden => {
+        let layout = match classify_packet(packet) {
+            PacketClass::Flow(layout) => layout,
+            PacketClass::Other => return self.add_single(place),
+            PacketClass::Hidden => {
                 self.close_all();
-                return self.single(place);
+                return self.add_single(place);
             }
         };
-        let slot = self.place_of(octets, packet, layout);
+        let slot = self.find_slot(octets, packet, layout);
         if let Some(run) = self.runs.get_mut(usize::from(self.open[slot])) {
             let first = self.pieces[usize::from(run.first)];
             let head = &octets[first.start as usize..first.end as usize];
-            if run.takes(head, packet, layout) {
+            if run.can_append(head, packet, layout) {
                 let start = place.start + layout.headers;
                 let piece = u16::try_from(self.pieces.len()).expect("there is room for few");
                 self.pieces[usize::from(run.last)].next = piece;
@@ -195,20 +195,20 @@ impl Coalescer {
                 if run.is_complete(packet) {
                     self.open[slot] = NONE;
                 }
-                return self.piece(start..place.end);
+                return self.push_piece(start..place.end);
             }
         }
-        self.open[slot] = if self.begins(packet, layout) {
+        self.open[slot] = if self.can_start_run(packet, layout) {
             u16::try_from(self.runs.len()).expect("there is room for few")
         } else {
             NONE
         };
-        self.begin(place, Run::new(packet, layout, slot));
+        self.start_run(place, Run::new(packet, layout, slot));
     }
 
     /// Takes the next packet to write, and finalizes its header in `octets`, the buffer passed to
     /// [`Coalescer::add`]. After it returns `None`, the next batch can begin.
-    pub fn take(&mut self, octets: &mut [u8]) -> Option<Joined<'_>> {
+    pub fn take(&mut self, octets: &mut [u8]) -> Option<CoalescedPacket<'_>> {
         let Some(run) = self.runs.get(self.taken) else {
             self.clear();
             return None;
@@ -220,7 +220,7 @@ impl Coalescer {
         } else {
             VnetHeader::default()
         };
-        Some(Joined {
+        Some(CoalescedPacket {
             header,
             packets: usize::from(run.count),
             pieces: &self.pieces,
@@ -229,9 +229,9 @@ impl Coalescer {
     }
 
     /// Returns the slot of the open run of the packet's flow, or the slot to use for a new run.
-    fn place_of(&self, octets: &[u8], packet: &[u8], layout: Layout) -> usize {
-        let first = first_place(packet, layout);
-        let places = first..first + WAYS;
+    fn find_slot(&self, octets: &[u8], packet: &[u8], layout: Layout) -> usize {
+        let first = bucket_start(packet, layout);
+        let places = first..first + BUCKET_SLOTS;
         let is_its = |place: &usize| {
             let run = self.runs.get(usize::from(self.open[*place]));
             run.is_some_and(|run| {
@@ -264,8 +264,8 @@ impl Coalescer {
     }
 
     /// Returns whether later packets may be merged into `packet`.
-    fn begins(&self, packet: &[u8], layout: Layout) -> bool {
-        if layout.kind == Kind::Udp {
+    fn can_start_run(&self, packet: &[u8], layout: Layout) -> bool {
+        if layout.kind == GsoType::Udp {
             return self.udp;
         }
         let transport = &packet[layout.ip..];
@@ -274,26 +274,26 @@ impl Coalescer {
     }
 
     /// Adds a packet that cannot be coalesced.
-    fn single(&mut self, place: Range<usize>) {
+    fn add_single(&mut self, place: Range<usize>) {
         let layout = Layout {
-            kind: Kind::Whole,
+            kind: GsoType::Whole,
             ip: 0,
             headers: 0,
         };
-        self.begin(place, Run::single(layout));
+        self.start_run(place, Run::single(layout));
     }
 
-    fn begin(&mut self, place: Range<usize>, run: Run) {
+    fn start_run(&mut self, place: Range<usize>, run: Run) {
         let piece = u16::try_from(self.pieces.len()).expect("there is room for few");
         self.runs.push(Run {
             first: piece,
             last: piece,
             ..run
         });
-        self.piece(place);
+        self.push_piece(place);
     }
 
-    fn piece(&mut self, place: Range<usize>) {
+    fn push_piece(&mut self, place: Range<usize>) {
         let octet = |at| u32::try_from(at).expect("the receive buffers are smaller");
         self.pieces.push(Piece {
             start: octet(place.start),
@@ -339,22 +339,22 @@ impl Run {
 
     /// Returns whether `packet` can be appended to the run, whose first packet is `head`. The expensive
     /// checksum tests come last.
-    fn takes(&mut self, head: &[u8], packet: &[u8], layout: Layout) -> bool {
+    fn can_append(&mut self, head: &[u8], packet: &[u8], layout: Layout) -> bool {
         let payload = packet.len() - layout.headers;
         let joins = layout == self.layout
             && (1..=self.segment).contains(&payload)
             && self.length + payload <= MAX_LENGTH
-            && self.follows_ip(head, packet)
-            && self.follows_transport(head, packet);
+            && self.ip_header_matches(head, packet)
+            && self.transport_header_matches(head, packet);
         if !joins {
             return false;
         }
-        self.verified = self.verified || is_right(head, layout);
-        self.verified && is_right(packet, layout)
+        self.verified = self.verified || has_valid_checksums(head, layout);
+        self.verified && has_valid_checksums(packet, layout)
     }
 
     /// Returns whether the IP headers are compatible.
-    fn follows_ip(&mut self, head: &[u8], packet: &[u8]) -> bool {
+    fn ip_header_matches(&mut self, head: &[u8], packet: &[u8]) -> bool {
         if self.layout.ip == IPV6_HEADER {
             // Version, traffic class and flow label; next header, hop limit and addresses.
             return head[..4] == packet[..4] && head[6..IPV6_HEADER] == packet[6..IPV6_HEADER];
@@ -369,12 +369,12 @@ impl Run {
     }
 
     /// Returns whether the TCP or UDP headers are compatible.
-    fn follows_transport(&self, head: &[u8], packet: &[u8]) -> bool {
+    fn transport_header_matches(&self, head: &[u8], packet: &[u8]) -> bool {
         let (before, after) = (&head[self.layout.ip..], &packet[self.layout.ip..]);
         if before[..4] != after[..4] {
             return false;
         }
-        if self.layout.kind == Kind::Udp {
+        if self.layout.kind == GsoType::Udp {
             return true;
         }
         let header = self.layout.headers - self.layout.ip;
@@ -393,7 +393,7 @@ impl Run {
         self.count += 1;
         self.length += payload;
         self.next_sequence = self.next_sequence.wrapping_add(payload as u32);
-        if self.layout.kind != Kind::Udp {
+        if self.layout.kind != GsoType::Udp {
             self.last_flags = packet[self.layout.ip + TCP_FLAGS] & (FIN | PSH);
         }
     }
@@ -419,7 +419,7 @@ impl Run {
         };
         let pseudo = checksum::pseudo_header(addresses, protocol, transport_length) as u16;
         let transport = &mut head[ip..headers];
-        let checksum_offset = if kind == Kind::Udp {
+        let checksum_offset = if kind == GsoType::Udp {
             transport[4..6].copy_from_slice(&length_field(transport_length));
             UDP_CHECKSUM
         } else {
@@ -453,31 +453,31 @@ fn word(octets: &[u8], at: usize) -> u16 {
 fn sequence(packet: &[u8], layout: Layout) -> u32 {
     let at = layout.ip + 4;
     match packet[at..at + 4] {
-        [a, b, c, d] if layout.kind != Kind::Udp => u32::from_be_bytes([a, b, c, d]),
+        [a, b, c, d] if layout.kind != GsoType::Udp => u32::from_be_bytes([a, b, c, d]),
         _ => 0,
     }
 }
 
-pub fn form(packet: &[u8]) -> Form {
+pub fn classify_packet(packet: &[u8]) -> PacketClass {
     let flow = match packet.first().map(|octet| octet >> 4) {
         Some(4) if packet.len() >= IPV4_HEADER => match packet[9] {
             TCP | UDP => flow_v4(packet),
-            _ => return Form::Other,
+            _ => return PacketClass::Other,
         },
         Some(6) if packet.len() >= IPV6_HEADER => match packet[6] {
-            ICMPV6 => return Form::Other,
+            ICMPV6 => return PacketClass::Other,
             protocol => flow_v6(packet, protocol),
         },
         _ => None,
     };
-    flow.map_or(Form::Hidden, Form::Flow)
+    flow.map_or(PacketClass::Hidden, PacketClass::Flow)
 }
 
 fn flow_v4(packet: &[u8]) -> Option<Layout> {
     let whole = ip::fragment_word(packet) == (false, 0);
     let plain = packet[0] == IPV4_PLAIN && whole && usize::from(word(packet, 2)) == packet.len();
     if plain {
-        layout(packet, IPV4_HEADER, packet[9], Kind::Tcp4)
+        layout(packet, IPV4_HEADER, packet[9], GsoType::Tcp4)
     } else {
         None
     }
@@ -485,19 +485,19 @@ fn flow_v4(packet: &[u8]) -> Option<Layout> {
 
 fn flow_v6(packet: &[u8], protocol: u8) -> Option<Layout> {
     if usize::from(word(packet, 4)) == packet.len() - IPV6_HEADER {
-        layout(packet, IPV6_HEADER, protocol, Kind::Tcp6)
+        layout(packet, IPV6_HEADER, protocol, GsoType::Tcp6)
     } else {
         None
     }
 }
 
-fn layout(packet: &[u8], ip: usize, protocol: u8, tcp: Kind) -> Option<Layout> {
+fn layout(packet: &[u8], ip: usize, protocol: u8, tcp: GsoType) -> Option<Layout> {
     let (kind, header, least) = match protocol {
         TCP => {
             let header = usize::from(packet.get(ip + 12)? >> 4) * 4;
             (tcp, header, TCP_HEADER)
         }
-        UDP => (Kind::Udp, UDP_HEADER, UDP_HEADER),
+        UDP => (GsoType::Udp, UDP_HEADER, UDP_HEADER),
         _ => return None,
     };
     let headers = ip + header;
@@ -510,18 +510,18 @@ fn key(packet: &[u8], layout: Layout) -> &[u8] {
     &packet[addresses..layout.ip + 4]
 }
 
-/// Hashes the flow key, and returns the first of the [`WAYS`] slots in its bucket.
-fn first_place(packet: &[u8], layout: Layout) -> usize {
+/// Hashes the flow key, and returns the first of the [`BUCKET_SLOTS`] slots in its bucket.
+fn bucket_start(packet: &[u8], layout: Layout) -> usize {
     let mixed = key(packet, layout).chunks_exact(4).fold(0u64, |mixed, word| {
         let word = u32::from_ne_bytes([word[0], word[1], word[2], word[3]]);
         (mixed.rotate_left(5) ^ u64::from(word)).wrapping_mul(0x9e37_79b9_7f4a_7c15)
     });
-    (mixed >> 48) as usize % (FLOWS / WAYS) * WAYS
+    (mixed >> 48) as usize % (FLOWS / BUCKET_SLOTS) * BUCKET_SLOTS
 }
 
 /// Returns whether the checksums and the UDP length are exactly what GSO would compute. GSO writes a zero
 /// checksum as 0, except in UDP, where 0 means "no checksum" and it writes 0xffff.
-fn is_right(packet: &[u8], layout: Layout) -> bool {
+fn has_valid_checksums(packet: &[u8], layout: Layout) -> bool {
     const NEGATIVE_ZERO: u16 = 0xffff;
     let Layout { kind, ip, .. } = layout;
     let transport = &packet[ip..];
@@ -533,7 +533,7 @@ fn is_right(packet: &[u8], layout: Layout) -> bool {
     } else {
         (packet[6], &packet[8..40])
     };
-    let written_otherwise = if kind == Kind::Udp {
+    let written_otherwise = if kind == GsoType::Udp {
         word(transport, UDP_CHECKSUM) == 0 || usize::from(word(transport, 4)) != transport.len()
     } else {
         word(transport, TCP_CHECKSUM) == NEGATIVE_ZERO

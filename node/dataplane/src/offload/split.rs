@@ -8,10 +8,10 @@
 
 use std::ops::Range;
 
-use super::vnet::{Kind, VnetHeader};
+use super::vnet::{GsoType, VnetHeader};
 use crate::checksum;
 use crate::drop_reason::DropReason;
-use crate::ip::{self, IPV6_HEADER, TCP, UDP, View};
+use crate::ip::{self, IPV6_HEADER, IpHeaderView, TCP, UDP};
 
 /// Lengths of the UDP header and of a TCP header without options.
 const UDP_HEADER: usize = 8;
@@ -46,8 +46,8 @@ impl Split {
     /// # Errors
     /// [`DropReason::MalformedIp`] if the header does not match the packet.
     pub fn new(header: &VnetHeader, packet: &[u8]) -> Result<Self, DropReason> {
-        let view = View::parse(packet)?;
-        shape(header, &packet[..view.length], &view).ok_or(DropReason::MalformedIp)
+        let view = IpHeaderView::parse(packet)?;
+        parse_layout(header, &packet[..view.length], &view).ok_or(DropReason::MalformedIp)
     }
 
     /// Returns the number of segments.
@@ -129,14 +129,14 @@ impl Split {
     }
 }
 
-fn shape(header: &VnetHeader, packet: &[u8], view: &View) -> Option<Split> {
+fn parse_layout(header: &VnetHeader, packet: &[u8], view: &IpHeaderView) -> Option<Split> {
     let ipv4 = view.source.is_ipv4();
     let udp = match header.kind {
-        Kind::Whole => return None,
-        Kind::Tcp4 if !ipv4 => return None,
-        Kind::Tcp6 if ipv4 => return None,
-        Kind::Tcp4 | Kind::Tcp6 => false,
-        Kind::Udp => true,
+        GsoType::Whole => return None,
+        GsoType::Tcp4 if !ipv4 => return None,
+        GsoType::Tcp6 if ipv4 => return None,
+        GsoType::Tcp4 | GsoType::Tcp6 => false,
+        GsoType::Udp => true,
     };
     let transport = usize::from(header.checksum_start);
     // The kernel also merges TCP inside tunnels, whose inner headers would keep the wrong lengths.

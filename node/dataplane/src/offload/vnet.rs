@@ -14,7 +14,7 @@ const GSO_ECN: u8 = 0x80;
 
 /// The GSO type of a packet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Kind {
+pub enum GsoType {
     /// A single packet, without GSO.
     #[default]
     Whole,
@@ -30,7 +30,7 @@ pub enum Kind {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct VnetHeader {
     /// The GSO type.
-    pub kind: Kind,
+    pub kind: GsoType,
     /// The TCP or UDP checksum holds only the pseudo-header sum. The data from `checksum_start` on must still
     /// be added.
     pub needs_checksum: bool,
@@ -51,10 +51,10 @@ impl VnetHeader {
     pub fn decode(octets: [u8; VNET_HEADER]) -> Option<Self> {
         let word = |at: usize| u16::from_ne_bytes([octets[at], octets[at + 1]]);
         let kind = match octets[1] & !GSO_ECN {
-            GSO_NONE => Kind::Whole,
-            GSO_TCP4 => Kind::Tcp4,
-            GSO_TCP6 => Kind::Tcp6,
-            GSO_UDP => Kind::Udp,
+            GSO_NONE => GsoType::Whole,
+            GSO_TCP4 => GsoType::Tcp4,
+            GSO_TCP6 => GsoType::Tcp6,
+            GSO_UDP => GsoType::Udp,
             _ => return None,
         };
         Some(Self {
@@ -71,10 +71,10 @@ impl VnetHeader {
     /// Encodes the header.
     pub fn encode(self) -> [u8; VNET_HEADER] {
         let kind = match self.kind {
-            Kind::Whole => GSO_NONE,
-            Kind::Tcp4 => GSO_TCP4,
-            Kind::Tcp6 => GSO_TCP6,
-            Kind::Udp => GSO_UDP,
+            GsoType::Whole => GSO_NONE,
+            GsoType::Tcp4 => GSO_TCP4,
+            GsoType::Tcp6 => GSO_TCP6,
+            GsoType::Udp => GSO_UDP,
         };
         let mut octets = [0; VNET_HEADER];
         octets[0] = if self.needs_checksum { NEEDS_CHECKSUM } else { 0 };
@@ -97,9 +97,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn octets_and_value_both_ways() {
+    fn header_round_trips() {
         let header = VnetHeader {
-            kind: Kind::Tcp4,
+            kind: GsoType::Tcp4,
             needs_checksum: true,
             ecn: true,
             header_length: 0x0034,
@@ -113,7 +113,7 @@ mod tests {
         assert_eq!(header.encode()[..], octets);
         assert_eq!(VnetHeader::decode(header.encode()), Some(header));
         assert_eq!(VnetHeader::default().encode(), [0; VNET_HEADER]);
-        for kind in [Kind::Whole, Kind::Tcp6, Kind::Udp] {
+        for kind in [GsoType::Whole, GsoType::Tcp6, GsoType::Udp] {
             let header = VnetHeader {
                 kind,
                 ..VnetHeader::default()
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_asked_for_is_refused() {
+    fn unsupported_gso_types_are_rejected() {
         for kind in [2, 3, 6, 0x7f] {
             let mut octets = [0; VNET_HEADER];
             octets[1] = kind;

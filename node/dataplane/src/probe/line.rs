@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::loss_classifier::Judge;
-use super::{Meter, Plan, Reply};
+use super::loss_classifier::LossClassifier;
+use super::{Meter, ProbePlan, Reply};
 
 /// Maximum number of probes in flight. A probe's outcome is final this many visits after it was sent, so a
 /// later reply is a loss.
@@ -35,7 +35,7 @@ struct Probe {
 
 /// What to do with an Echo-Reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum ReplyAction {
     /// Nothing more: the round-trip time has been recorded.
     Measured,
     /// Forward the reply to the node that sent the probe.
@@ -48,10 +48,10 @@ pub enum Verdict {
 
 /// The probe state of one subscriber line.
 #[derive(Clone, Copy, Debug)]
-pub struct Line {
+pub struct LineProber {
     /// The in-flight probes, newest first.
     probes: [Probe; IN_FLIGHT],
-    judge: Judge,
+    judge: LossClassifier,
     /// Counts visits, from a value that differs between lines. Longer intervals are thus spread evenly too.
     visits: u32,
     /// Visits since the last probe.
@@ -63,12 +63,12 @@ pub struct Line {
     copies_data: bool,
 }
 
-impl Line {
+impl LineProber {
     /// `seed` spreads the lines over time.
     pub(super) fn new(seed: u16) -> Self {
         Self {
             probes: Default::default(),
-            judge: Judge::default(),
+            judge: LossClassifier::default(),
             visits: seed.into(),
             idle: u16::MAX,
             next_id: seed as u8,
@@ -80,10 +80,10 @@ impl Line {
 
     /// Finalizes the outcome of the oldest probe, and returns whether a new probe is due. Must be called once
     /// per second.
-    pub fn visit(&mut self, plan: Plan, meter: &Meter) -> bool {
+    pub fn visit(&mut self, plan: ProbePlan, meter: &Meter) -> bool {
         self.probes.rotate_right(1);
         let oldest = std::mem::take(&mut self.probes[0]);
-        self.judge(oldest, plan, meter);
+        self.finalize_probe(oldest, plan, meter);
         (self.visits, self.idle) = (self.visits.wrapping_add(1), self.idle.saturating_add(1));
         self.passed = 0;
         self.owes_keepalive |= plan.keepalive_s > 0 && self.visits.is_multiple_of(plan.keepalive_s.into());
@@ -94,7 +94,7 @@ impl Line {
 
     /// A cheap substitute for [`Self::visit`] that needs no session lookup. Returns `true` if no probe is in
     /// flight or due, so that the full visit can be skipped.
-    pub fn skip_visit(&mut self, plan: Plan) -> bool {
+    pub fn skip_visit(&mut self, plan: ProbePlan) -> bool {
         let is_idle = plan.interval_s == 0 && self.probes.iter().all(|probe| probe.outcome == Outcome::None);
         if is_idle {
             (self.idle, self.passed) = (self.idle.saturating_add(1), 0);
@@ -115,17 +115,17 @@ impl Line {
     }
 
     /// Processes an Echo-Reply that has arrived at this node.
-    pub fn receive(&mut self, now: Duration, reply: Reply, plan: Plan, meter: &Meter) -> Verdict {
+    pub fn receive(&mut self, now: Duration, reply: Reply, plan: ProbePlan, meter: &Meter) -> ReplyAction {
         self.copies_data |= reply.sender == Some(plan.node);
         match reply.sender {
-            None if !self.copies_data && self.measure(now, reply.id, meter) => Verdict::Measured,
-            None => Verdict::Keepalive,
-            Some(node) if node == plan.node && self.measure(now, reply.id, meter) => Verdict::Measured,
+            None if !self.copies_data && self.measure(now, reply.id, meter) => ReplyAction::Measured,
+            None => ReplyAction::Keepalive,
+            Some(node) if node == plan.node && self.measure(now, reply.id, meter) => ReplyAction::Measured,
             Some(node) if node != plan.node && self.passed < PASSED_PER_SECOND => {
                 self.passed += 1;
-                Verdict::Pass(node)
+                ReplyAction::Pass(node)
             }
-            Some(_) => Verdict::Stray,
+            Some(_) => ReplyAction::Stray,
         }
     }
 
@@ -147,7 +147,7 @@ impl Line {
         true
     }
 
-    /// Whether the session's owner should see the reply that has just arrived; see [`Plan::keepalive_s`].
+    /// Whether the session's owner should see the reply that has just arrived; see [`ProbePlan::keepalive_s`].
     pub fn take_keepalive(&mut self) -> bool {
         std::mem::take(&mut self.owes_keepalive)
     }
@@ -159,7 +159,7 @@ impl Line {
 
     /// Excludes the unanswered probes from the loss statistics, because their replies may get lost inside the
     /// cluster.
-    pub fn excuse_probes(&mut self) {
+    pub fn exclude_probes_from_loss(&mut self) {
         let awaited = self
             .probes
             .iter_mut()
@@ -167,16 +167,16 @@ impl Line {
         awaited.for_each(|probe| probe.outcome = Outcome::Excused);
     }
 
-    fn judge(&mut self, probe: Probe, plan: Plan, meter: &Meter) {
+    fn finalize_probe(&mut self, probe: Probe, plan: ProbePlan, meter: &Meter) {
         let is_lost = probe.outcome == Outcome::Awaited;
         if matches!(probe.outcome, Outcome::None | Outcome::Excused) {
             return;
         }
         if probe.is_outdated {
-            return self.judge.note_outdated(is_lost);
+            return self.judge.record_outdated(is_lost);
         }
         let period = self.judge.period_s();
-        meter.note_outcomes(self.judge.note(is_lost, plan.interval_s), self.judge.echoes());
+        meter.note_outcomes(self.judge.record(is_lost, plan.interval_s), self.judge.echoes());
         if self.judge.period_s() != period {
             self.probes.iter_mut().for_each(|probe| probe.is_outdated = true);
         }

@@ -25,8 +25,8 @@ const SUSPECT_LOSSES_LATER: u32 = 8;
 const CONFIRMING_LOSSES: u32 = 2;
 /// Minimum number of probes between two trials. A CPE with a large burst shows its limit late, but a lossy
 /// line should rarely be probed more slowly.
-const REST_FIRST: u16 = 64;
-const REST_LATER: u16 = 1_024;
+const TRIAL_GAP_FIRST: u16 = 64;
+const TRIAL_GAP_LATER: u16 = 1_024;
 /// After this many probes, the last 64 of them answered, every loss is real. A token bucket would be empty by then.
 const TRUSTED_AFTER: u16 = 256;
 /// The longest time between the probes of a trial, and the longest that a CPE may need to answer again.
@@ -36,7 +36,7 @@ const FALSE_PASS: f32 = 0.002;
 
 /// How a CPE treats probes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Echoes {
+pub enum EchoBehaviour {
     /// The CPE answers probes, or nothing is known yet.
     #[default]
     Normal,
@@ -70,7 +70,7 @@ enum Phase {
 
 /// The per-line state machine that separates real loss from echo rate limiting.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Judge {
+pub(super) struct LossClassifier {
     phase: Phase,
     /// Probes since the phase began.
     seen: u16,
@@ -83,7 +83,7 @@ pub(super) struct Judge {
     rest: u16,
 }
 
-impl Judge {
+impl LossClassifier {
     /// The shortest time between probes that suits the CPE.
     pub(super) fn period_s(&self) -> u8 {
         match self.phase {
@@ -93,17 +93,17 @@ impl Judge {
         }
     }
 
-    pub(super) fn echoes(&self) -> Echoes {
+    pub(super) fn echoes(&self) -> EchoBehaviour {
         match self.phase {
-            Phase::Unanswered if self.seen >= SILENT_PROBES => Echoes::Ignored,
-            Phase::Limited => Echoes::RateLimited,
-            _ => Echoes::Normal,
+            Phase::Unanswered if self.seen >= SILENT_PROBES => EchoBehaviour::Ignored,
+            Phase::Limited => EchoBehaviour::RateLimited,
+            _ => EchoBehaviour::Normal,
         }
     }
 
     /// Records the outcome of the next probe, and returns the outcomes that can be reported now. `interval_s`
     /// is the normal time between probes.
-    pub(super) fn note(&mut self, is_lost: bool, interval_s: u16) -> Outcomes {
+    pub(super) fn record(&mut self, is_lost: bool, interval_s: u16) -> Outcomes {
         if self.phase == Phase::Unanswered && is_lost {
             self.seen = self.seen.saturating_add(1);
             return Outcomes::default();
@@ -116,7 +116,7 @@ impl Judge {
         self.hold(is_lost);
         match self.phase {
             Phase::Watching => self.watch(interval_s),
-            Phase::Trial { needed, grace } => self.try_slowly(is_lost, needed, grace),
+            Phase::Trial { needed, grace } => self.advance_trial(is_lost, needed, grace),
             Phase::Confirming => self.confirm(),
             Phase::Unanswered | Phase::Trusted | Phase::Limited => {}
         }
@@ -133,7 +133,7 @@ impl Judge {
 
     /// Records the outcome of a probe that was sent at an earlier rate, and therefore proves nothing about
     /// the CPE.
-    pub(super) fn note_outdated(&mut self, is_lost: bool) {
+    pub(super) fn record_outdated(&mut self, is_lost: bool) {
         if !matches!(self.phase, Phase::Unanswered | Phase::Limited) {
             self.hold(is_lost);
         }
@@ -160,9 +160,13 @@ impl Judge {
         };
         if is_suspect {
             self.begin_trial(window, lost, interval_s);
-            self.rest = if self.rest == 0 { REST_FIRST } else { REST_LATER };
+            self.rest = if self.rest == 0 {
+                TRIAL_GAP_FIRST
+            } else {
+                TRIAL_GAP_LATER
+            };
         } else {
-            self.rest = self.rest.max(REST_FIRST);
+            self.rest = self.rest.max(TRIAL_GAP_FIRST);
         }
     }
 
@@ -181,7 +185,7 @@ impl Judge {
         });
     }
 
-    fn try_slowly(&mut self, is_lost: bool, needed: u8, grace: u8) {
+    fn advance_trial(&mut self, is_lost: bool, needed: u8, grace: u8) {
         match (is_lost, needed, grace) {
             (true, _, 0) => self.enter(Phase::Watching),
             (true, needed, grace) => {

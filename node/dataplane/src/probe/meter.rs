@@ -4,7 +4,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU8, AtomicU32, AtomicU64};
 
-use super::loss_classifier::{Echoes, Outcomes};
+use super::loss_classifier::{EchoBehaviour, Outcomes};
 use crate::{DropReason, SessionTotals};
 
 /// The number of replies shares a word with the sum of their round-trip times, so that the two always agree.
@@ -41,7 +41,7 @@ pub struct Reading {
     /// The minimum and the maximum are 0 if there were no replies.
     pub round_trip_min_us: u64,
     pub round_trip_max_us: u64,
-    pub echoes: Echoes,
+    pub echoes: EchoBehaviour,
     pub bytes: [u64; 2],
     pub packets: [u64; 2],
     /// Packets that the rate limit has dropped.
@@ -50,7 +50,7 @@ pub struct Reading {
 
 impl Meter {
     #[inline]
-    pub(crate) fn fetch(&self) {
+    pub(crate) fn prefetch(&self) {
         std::hint::black_box((self.replies.load(Relaxed), self.echoes.load(Relaxed)));
     }
 
@@ -67,7 +67,7 @@ impl Meter {
         self.replies.fetch_add(REPLY + u64::from(round_trip_us), Relaxed);
     }
 
-    pub(super) fn note_outcomes(&self, outcomes: Outcomes, echoes: Echoes) {
+    pub(super) fn note_outcomes(&self, outcomes: Outcomes, echoes: EchoBehaviour) {
         self.outcomes.fetch_add(
             u64::from(outcomes.probes) << 32 | u64::from(outcomes.lost),
             Relaxed,
@@ -93,8 +93,8 @@ impl Meter {
         }
     }
 
-    /// The loss in thousandths and the latency in microseconds over the last minutes, roughly, for ranking lines. `None` if this
-    /// node has not probed the line lately.
+    /// The loss in thousandths and the latency in microseconds over the last minutes, roughly, for ranking
+    /// lines. `None` if this node has not probed the line lately.
     pub fn trend(&self) -> Option<(u32, u32)> {
         let [probes, lost, replies, sum_us] =
             self.trend.each_ref().map(|sum| f32::from_bits(sum.load(Relaxed)));
@@ -123,8 +123,11 @@ impl Meter {
             round_trip_sum_us,
             round_trip_min_us,
             round_trip_max_us,
-            echoes: [Echoes::Normal, Echoes::Ignored, Echoes::RateLimited]
-                [usize::from(self.echoes.swap(0, Relaxed))],
+            echoes: [
+                EchoBehaviour::Normal,
+                EchoBehaviour::Ignored,
+                EchoBehaviour::RateLimited,
+            ][usize::from(self.echoes.swap(0, Relaxed))],
             bytes: [more(0, totals.sent_octets), more(1, totals.received_octets)],
             packets: [more(2, totals.sent_packets), more(3, totals.received_packets)],
             drops: [

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 
-use super::Line;
+use super::LineProber;
 
 const SLOTS: u64 = 100;
 const SLOT_MS: u64 = 1_000 / SLOTS;
@@ -18,7 +18,7 @@ const SLOT_MS: u64 = 1_000 / SLOTS;
 #[derive(Debug)]
 pub struct Schedule {
     /// Keyed by `slot << 32 | tunnel << 16 | session`.
-    lines: BTreeMap<u64, Line>,
+    lines: BTreeMap<u64, LineProber>,
     /// The slot in progress, counted since boot.
     tick: u64,
     /// The lowest IDs in that slot that have not been visited.
@@ -42,7 +42,7 @@ impl Schedule {
     pub fn add(&mut self, ids: SessionIds) {
         self.lines
             .entry(key(ids))
-            .or_insert_with(|| Line::new(hash(ids) as u16));
+            .or_insert_with(|| LineProber::new(hash(ids) as u16));
         self.quiet_until = 0;
     }
 
@@ -50,7 +50,7 @@ impl Schedule {
         self.lines.remove(&key(ids));
     }
 
-    pub fn get_mut(&mut self, ids: SessionIds) -> Option<&mut Line> {
+    pub fn get_mut(&mut self, ids: SessionIds) -> Option<&mut LineProber> {
         self.lines.get_mut(&key(ids))
     }
 
@@ -65,7 +65,7 @@ impl Schedule {
     }
 
     /// The next lines that are to be visited at `now`, at most `N`.
-    pub fn next_due<const N: usize>(&mut self, now: Duration) -> [Option<(SessionIds, &mut Line)>; N] {
+    pub fn next_due<const N: usize>(&mut self, now: Duration) -> [Option<(SessionIds, &mut LineProber)>; N] {
         let (due, first) = self.upcoming().unwrap_or((u64::MAX, 0));
         self.quiet_until = due;
         if !self.is_due(now) {
@@ -95,7 +95,7 @@ impl Schedule {
     /// After a stall: skips the visits that were missed, and forgets all probes in flight.
     pub fn resume(&mut self, now: Duration) {
         (self.tick, self.next_ids) = (tick(now) + 1, 0);
-        self.lines.values_mut().for_each(Line::forget_probes);
+        self.lines.values_mut().for_each(LineProber::forget_probes);
     }
 
     /// Skips the next visit of every line.

@@ -7,7 +7,7 @@ use super::*;
 use crate::SessionTotals;
 use crate::samples::entries::{session_id, tunnel_id};
 
-const PLAN: Plan = Plan {
+const PLAN: ProbePlan = ProbePlan {
     node: 7,
     interval_s: 1,
     is_prober: true,
@@ -17,18 +17,18 @@ const MS: Duration = Duration::from_millis(1);
 
 /// A probed line with a simulated CPE. The CPE is a closure that gets the time in milliseconds and returns
 /// the delay of its reply, if any.
-struct Bench {
-    line: Line,
+struct LineFixture {
+    line: LineProber,
     meter: Meter,
     second: u64,
     sent: u64,
     replies: VecDeque<(Duration, u8)>,
 }
 
-impl Bench {
+impl LineFixture {
     fn new() -> Self {
         Self {
-            line: Line::new(0),
+            line: LineProber::new(0),
             meter: Meter::default(),
             second: 0,
             sent: 0,
@@ -56,7 +56,7 @@ impl Bench {
 }
 
 /// Returns a seeded generator of pseudo-random numbers below 100.
-fn dice(mut seed: u64) -> impl FnMut() -> u64 {
+fn random_percent(mut seed: u64) -> impl FnMut() -> u64 {
     move || {
         seed = seed
             .wrapping_mul(6_364_136_223_846_793_005)
@@ -93,18 +93,18 @@ fn a_reply_names_the_node_that_sent_the_probe() {
 }
 
 #[test]
-fn excused_probes_are_timed_but_have_no_outcome() {
-    let mut bench = Bench::new();
+fn probes_excluded_from_loss_are_still_timed() {
+    let mut bench = LineFixture::new();
     bench.run(100, |_| Some(10));
     bench.run(4, |now| (now == 104_000).then_some(10));
-    bench.line.excuse_probes();
+    bench.line.exclude_probes_from_loss();
     let reading = bench.run(6, |_| None);
     assert_eq!((reading.replies, reading.probes, reading.lost), (1, 2, 2));
 }
 
 #[test]
 fn latency_is_measured_and_a_late_reply_is_a_loss() {
-    let mut bench = Bench::new();
+    let mut bench = LineFixture::new();
     let reading = bench.run(101, |now| Some(if now % 2_000 == 0 { 10 } else { 30 }));
     assert_eq!((reading.replies, reading.probes, reading.lost), (100, 97, 0));
     let times = [
@@ -122,12 +122,12 @@ fn latency_is_measured_and_a_late_reply_is_a_loss() {
 
 #[test]
 fn a_cpe_that_never_answers_has_no_loss_and_is_probed_rarely() {
-    let mut bench = Bench::new();
+    let mut bench = LineFixture::new();
     let reading = bench.run(600, |_| None);
-    assert_eq!((reading.probes, reading.echoes), (0, Echoes::Ignored));
+    assert_eq!((reading.probes, reading.echoes), (0, EchoBehaviour::Ignored));
     assert!(bench.sent < 35, "{}", bench.sent);
     let reading = bench.run(100, |_| Some(5));
-    assert_eq!((reading.lost, reading.echoes), (0, Echoes::Normal));
+    assert_eq!((reading.lost, reading.echoes), (0, EchoBehaviour::Normal));
     assert!(reading.probes > 60, "{reading:?}");
 }
 
@@ -141,11 +141,11 @@ fn a_rate_limit_is_not_reported_as_loss() {
         (10_000, 1),
         (2_000, 5),
     ] {
-        let (mut bench, mut cpe) = (Bench::new(), token_bucket(period_ms, burst));
+        let (mut bench, mut cpe) = (LineFixture::new(), token_bucket(period_ms, burst));
         let reading = bench.run(1_500, &mut cpe);
         assert_eq!(
             (reading.lost, reading.echoes),
-            (0, Echoes::RateLimited),
+            (0, EchoBehaviour::RateLimited),
             "{period_ms} {burst}"
         );
         let reading = bench.run(600, |_| None);
@@ -154,7 +154,7 @@ fn a_rate_limit_is_not_reported_as_loss() {
 }
 
 #[test]
-fn a_rate_limit_that_shows_late_is_found_later() {
+fn cpe_rate_limit_with_a_large_burst_is_eventually_detected() {
     let mut answered = (0, 0);
     let mut ten_per_minute = |now| {
         answered = (
@@ -173,10 +173,10 @@ fn a_rate_limit_that_shows_late_is_found_later() {
         &mut token_bucket(2_000, 40),
     ];
     for mut cpe in cpes {
-        let mut bench = Bench::new();
+        let mut bench = LineFixture::new();
         bench.run(1_800, &mut cpe);
         let reading = bench.run(600, &mut cpe);
-        assert_eq!((reading.lost, reading.echoes), (0, Echoes::RateLimited));
+        assert_eq!((reading.lost, reading.echoes), (0, EchoBehaviour::RateLimited));
     }
 }
 
@@ -187,10 +187,10 @@ fn real_loss_is_reported_at_its_true_value() {
         .into_iter()
         .flat_map(|percent| (0..40).map(move |seed| (percent, seed)))
     {
-        let mut dice = dice(seed);
-        let reading = Bench::new().run(3_000, |_| (dice() >= percent).then_some(10));
+        let mut dice = random_percent(seed);
+        let reading = LineFixture::new().run(3_000, |_| (dice() >= percent).then_some(10));
         let measured = 100.0 * reading.lost as f64 / reading.probes as f64;
-        mistaken += u32::from(reading.echoes != Echoes::Normal);
+        mistaken += u32::from(reading.echoes != EchoBehaviour::Normal);
         assert!(
             (measured - percent as f64).abs() < 5.0,
             "{percent} {seed}: {reading:?}"
@@ -203,24 +203,24 @@ fn real_loss_is_reported_at_its_true_value() {
 }
 
 #[test]
-fn regular_loss_and_passing_loss_are_not_taken_for_a_rate_limit() {
+fn periodic_or_temporary_loss_is_not_classified_as_a_rate_limit() {
     let mut count = 0;
     let every_third = |_| {
         count += 1;
         (count % 3 != 0).then_some(10)
     };
-    let reading = Bench::new().run(300, every_third);
+    let reading = LineFixture::new().run(300, every_third);
     assert_eq!(
         (reading.echoes, reading.lost),
-        (Echoes::Normal, reading.probes / 3)
+        (EchoBehaviour::Normal, reading.probes / 3)
     );
-    let reading = Bench::new().run(300, |now| (now > 16_000 || now % 2_000 != 0).then_some(10));
-    assert_eq!((reading.echoes, reading.lost), (Echoes::Normal, 8));
+    let reading = LineFixture::new().run(300, |now| (now > 16_000 || now % 2_000 != 0).then_some(10));
+    assert_eq!((reading.echoes, reading.lost), (EchoBehaviour::Normal, 8));
 }
 
 #[test]
 fn probes_that_the_node_may_have_missed_are_not_loss() {
-    let mut bench = Bench::new();
+    let mut bench = LineFixture::new();
     bench.run(100, |_| Some(10));
     bench.run(3, |_| None);
     bench.line.forget_probes();
@@ -228,30 +228,30 @@ fn probes_that_the_node_may_have_missed_are_not_loss() {
 }
 
 #[test]
-fn replies_are_sorted_by_their_sender() {
-    let (mut line, meter) = (Line::new(0), Meter::default());
-    let receive = |line: &mut Line, id, sender| line.receive(MS, Reply { id, sender }, PLAN, &meter);
+fn replies_are_dispatched_by_the_probing_node_id() {
+    let (mut line, meter) = (LineProber::new(0), Meter::default());
+    let receive = |line: &mut LineProber, id, sender| line.receive(MS, Reply { id, sender }, PLAN, &meter);
     let id = line.send(Duration::ZERO);
-    assert_eq!(receive(&mut line, id + 1, None), Verdict::Keepalive);
-    assert_eq!(receive(&mut line, id, None), Verdict::Measured);
-    assert_eq!(receive(&mut line, id, None), Verdict::Keepalive);
-    assert_eq!(receive(&mut line, id, Some(7)), Verdict::Stray);
+    assert_eq!(receive(&mut line, id + 1, None), ReplyAction::Keepalive);
+    assert_eq!(receive(&mut line, id, None), ReplyAction::Measured);
+    assert_eq!(receive(&mut line, id, None), ReplyAction::Keepalive);
+    assert_eq!(receive(&mut line, id, Some(7)), ReplyAction::Stray);
     let id = line.send(Duration::ZERO);
     assert_eq!(
         receive(&mut line, id, None),
-        Verdict::Keepalive,
+        ReplyAction::Keepalive,
         "this CPE copies data"
     );
-    let passed = (0..100).filter(|_| receive(&mut line, id, Some(8)) == Verdict::Pass(8));
+    let passed = (0..100).filter(|_| receive(&mut line, id, Some(8)) == ReplyAction::Pass(8));
     assert_eq!(passed.count(), 4);
-    assert_eq!(receive(&mut line, id, Some(7)), Verdict::Measured);
+    assert_eq!(receive(&mut line, id, Some(7)), ReplyAction::Measured);
 }
 
 #[test]
 fn the_owner_gets_one_reply_per_keepalive_period() {
     let (mut line, plan) = (
-        Line::new(3),
-        Plan {
+        LineProber::new(3),
+        ProbePlan {
             keepalive_s: 20,
             ..PLAN
         },
@@ -261,7 +261,7 @@ fn the_owner_gets_one_reply_per_keepalive_period() {
         line.take_keepalive()
     };
     assert_eq!((0..100).filter(|_| owes_keepalive()).count(), 5);
-    assert_eq!(Plan::unpack(plan.pack()), plan);
+    assert_eq!(ProbePlan::unpack(plan.pack()), plan);
 }
 
 #[test]
@@ -298,14 +298,14 @@ proptest! {
     }
 
     #[test]
-    fn no_pattern_of_loss_is_reported_as_more_than_it_was(pattern in prop::collection::vec(any::<bool>(), 1..40)) {
+    fn reported_loss_never_exceeds_actual_loss(pattern in prop::collection::vec(any::<bool>(), 1..40)) {
         let (mut outcomes, mut lost) = (pattern.iter().cycle(), 0);
         let cpe = |_| {
             let is_lost = *outcomes.next()?;
             lost += u64::from(is_lost);
             (!is_lost).then_some(10)
         };
-        let reading = Bench::new().run(2_000, cpe);
+        let reading = LineFixture::new().run(2_000, cpe);
         prop_assert!(reading.lost <= lost && reading.lost <= reading.probes);
     }
 }

@@ -7,7 +7,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use super::limit::STEPS_A_SECOND;
+use super::limit::STEPS_PER_SECOND;
 use crate::ledger::CacheLine;
 
 /// The highest aggregate number. Numbers start at 1.
@@ -15,7 +15,7 @@ pub const AGGREGATES_MAX: usize = u8::MAX as usize;
 const NUMBERS: usize = AGGREGATES_MAX + 1;
 /// Index of the per-packet overhead in an aggregate's settings, after the levels of the two directions.
 const OVERHEAD: usize = 2;
-/// In an aggregate's counters, the first of the two words for [`Carried::held`].
+/// In an aggregate's counters, the first of the two words for [`AggregateBytes::held`].
 const HELD: usize = 2;
 const WORDS: usize = size_of::<CacheLine>() / size_of::<u64>();
 
@@ -67,7 +67,7 @@ impl Membership {
 
 /// The bytes of one aggregate in one direction, since the start of the process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Carried {
+pub struct AggregateBytes {
     /// All bytes, including the aggregate's per-packet overhead.
     pub all: u64,
     /// The bytes of packets that were delayed because of this aggregate.
@@ -101,14 +101,14 @@ impl Aggregates {
     }
 
     /// Returns an aggregate's byte counts, summed over all shards.
-    pub fn carried(&self, number: u8, direction: Direction) -> Carried {
+    pub fn carried(&self, number: u8, direction: Direction) -> AggregateBytes {
         let lines = || self.counters.iter().skip(number.into()).step_by(NUMBERS);
         let sum = |first: usize| {
             lines().fold(0, |sum: u64, line| {
                 sum.wrapping_add(line.0[first + direction as usize].load(Relaxed))
             })
         };
-        Carried {
+        AggregateBytes {
             all: sum(0),
             held: sum(HELD),
         }
@@ -150,14 +150,14 @@ impl Aggregates {
 /// The aggregate levels and counters of the XDP program: its maps `levels` and `aggregated`. The program
 /// never delays packets, so it counts only total bytes.
 #[derive(Clone, Copy, Debug)]
-pub struct FastAggregates {
+pub struct XdpAggregates {
     /// The `levels` map, of [`Self::SETTINGS_LINES`] cache lines.
     pub settings: &'static [CacheLine],
     /// The `aggregated` map, of [`Self::COUNTERS_LINES`] cache lines.
     pub counters: &'static [CacheLine],
 }
 
-impl FastAggregates {
+impl XdpAggregates {
     /// Size of the settings: one cache line per aggregate.
     pub const SETTINGS_LINES: usize = NUMBERS;
     /// Size of the counters in cache lines: one word per CPU, aggregate and direction.
@@ -170,12 +170,12 @@ impl FastAggregates {
     /// Like [`Aggregates::set`], for the XDP program.
     pub fn set(&self, number: u8, direction: Direction, level: u64, overhead: u8) {
         let CacheLine(words) = &self.settings[usize::from(number)];
-        let price = ((8 * STEPS_A_SECOND) << Self::PRICE_SHIFT).checked_div(level);
+        let price = ((8 * STEPS_PER_SECOND) << Self::PRICE_SHIFT).checked_div(level);
         words[direction as usize].store(price.unwrap_or(0), Relaxed);
         words[OVERHEAD].store(overhead.into(), Relaxed);
     }
 
-    /// Returns an aggregate's total bytes on the fast path. See [`Carried::all`].
+    /// Returns an aggregate's total bytes on the fast path. See [`AggregateBytes::all`].
     pub fn carried(&self, number: u8, direction: Direction) -> u64 {
         let words = (0..Self::CPUS)
             .map(|cpu| self.counter((cpu * NUMBERS + usize::from(number)) * 2 + direction as usize));
@@ -195,7 +195,7 @@ mod tests {
     use crate::rate::{Buckets, Limits};
 
     #[test]
-    fn the_lowest_of_the_rate_and_the_shares_applies_and_is_blamed() {
+    fn lowest_limit_applies_and_delayed_bytes_are_attributed_to_it() {
         let (aggregates, buckets) = (Arc::new(Aggregates::new(2)), Buckets::default());
         buckets.join(&aggregates);
         let membership = Membership {
@@ -216,13 +216,13 @@ mod tests {
         );
         assert_eq!(
             aggregates.carried(1, Direction::Down),
-            Carried { all: 400, held: 100 }
+            AggregateBytes { all: 400, held: 100 }
         );
         assert_eq!(
             aggregates.carried(255, Direction::Down),
-            Carried { all: 480, held: 120 }
+            AggregateBytes { all: 480, held: 120 }
         );
-        assert_eq!(aggregates.carried(1, Direction::Up), Carried::default());
+        assert_eq!(aggregates.carried(1, Direction::Up), AggregateBytes::default());
 
         aggregates.set(1, Direction::Up, 7_000, 0);
         let without_own_rate = buckets.rate(Direction::Up).expect("a limit").0;

@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lists_keep_their_order_and_give_room_back() {
+    fn lists_are_fifo_and_slots_are_reused() {
         let mut arena = Arena::new(3);
         let mut lists = [List::default(); 2];
         let now = Duration::from_secs(1);

@@ -7,7 +7,7 @@ pub(super) const TARGET: Duration = Duration::from_millis(5);
 /// How long the delay may stay above the target before the first drop.
 const INTERVAL: Duration = Duration::from_millis(100);
 /// Nothing is dropped while the backlog is at most one full-size packet.
-const LEAST_OCTETS: usize = 1_514;
+const MIN_BACKLOG_BYTES: usize = 1_514;
 
 /// The state of one flow.
 #[derive(Debug, Default)]
@@ -21,9 +21,15 @@ pub(super) struct Codel {
 impl Codel {
     /// Returns whether to drop or mark a dequeued packet that has waited for `sojourn`. `left` is the
     /// remaining backlog in bytes.
-    pub(super) fn drops(&mut self, now: Duration, sojourn: Duration, left: usize, target: Duration) -> bool {
+    pub(super) fn should_drop(
+        &mut self,
+        now: Duration,
+        sojourn: Duration,
+        left: usize,
+        target: Duration,
+    ) -> bool {
         let interval = INTERVAL.max(target);
-        let late = self.is_late_for_long(now, sojourn, left, target, interval);
+        let late = self.is_persistently_above_target(now, sojourn, left, target, interval);
         if !late {
             self.dropping = false;
             return false;
@@ -36,18 +42,18 @@ impl Codel {
             } else {
                 1
             };
-            self.drop_next = now + self.pause(interval);
+            self.drop_next = now + self.drop_interval(interval);
             return true;
         }
         if now < self.drop_next {
             return false;
         }
         self.count = self.count.saturating_add(1);
-        self.drop_next += self.pause(interval);
+        self.drop_next += self.drop_interval(interval);
         true
     }
 
-    fn is_late_for_long(
+    fn is_persistently_above_target(
         &mut self,
         now: Duration,
         sojourn: Duration,
@@ -55,14 +61,14 @@ impl Codel {
         target: Duration,
         interval: Duration,
     ) -> bool {
-        if sojourn < target || left <= LEAST_OCTETS {
+        if sojourn < target || left <= MIN_BACKLOG_BYTES {
             self.first_above = None;
             return false;
         }
         now >= *self.first_above.get_or_insert(now + interval)
     }
 
-    fn pause(&self, interval: Duration) -> Duration {
+    fn drop_interval(&self, interval: Duration) -> Duration {
         interval.div_f64(f64::from(self.count.max(1)).sqrt())
     }
 }
@@ -76,10 +82,10 @@ mod tests {
     }
 
     #[test]
-    fn a_burst_passes_and_a_standing_queue_is_thinned_faster_and_faster() {
+    fn burst_passes_but_a_standing_queue_gets_increasing_drops() {
         let mut codel = Codel::default();
         let drops: Vec<u64> = (0..500)
-            .filter(|at| codel.drops(ms(1000 + at), ms(20), 9_000, TARGET))
+            .filter(|at| codel.should_drop(ms(1000 + at), ms(20), 9_000, TARGET))
             .collect();
         assert_eq!(drops[0], 100, "after an interval");
         let pauses: Vec<u64> = drops.windows(2).map(|pair| pair[1] - pair[0]).collect();
@@ -89,24 +95,24 @@ mod tests {
     }
 
     #[test]
-    fn short_waits_and_the_last_packet_are_left_alone() {
+    fn no_drops_below_the_target_or_with_one_packet_of_backlog() {
         let mut codel = Codel::default();
-        assert!((0..500).all(|at| !codel.drops(ms(at), ms(4), 9_000, TARGET)));
-        assert!((0..500).all(|at| !codel.drops(ms(at), ms(400), 1_500, TARGET)));
+        assert!((0..500).all(|at| !codel.should_drop(ms(at), ms(4), 9_000, TARGET)));
+        assert!((0..500).all(|at| !codel.should_drop(ms(at), ms(400), 1_500, TARGET)));
         let slow = ms(300);
-        assert!((0..500).all(|at| !codel.drops(ms(at), ms(299), 9_000, slow)));
+        assert!((0..500).all(|at| !codel.should_drop(ms(at), ms(299), 9_000, slow)));
     }
 
     #[test]
-    fn one_that_comes_back_soon_is_remembered() {
+    fn drop_rate_is_resumed_if_the_queue_returns_soon() {
         let mut codel = Codel::default();
         let late = |codel: &mut Codel, from: u64| {
             (from..from + 600)
-                .filter(|at| codel.drops(ms(*at), ms(20), 9_000, TARGET))
+                .filter(|at| codel.should_drop(ms(*at), ms(20), 9_000, TARGET))
                 .count()
         };
         let first = late(&mut codel, 1_000);
-        assert!(!codel.drops(ms(1_601), ms(1), 9_000, TARGET));
+        assert!(!codel.should_drop(ms(1_601), ms(1), 9_000, TARGET));
         let second = late(&mut codel, 1_700);
         assert!(second > first, "{first}, {second}");
     }

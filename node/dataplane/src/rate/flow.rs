@@ -1,11 +1,11 @@
 //! Classifies a packet: its flow, and whether it may bypass the queue.
 
-use crate::ip::{self, TCP, UDP, View};
+use crate::ip::{self, IpHeaderView, TCP, UDP};
 
-/// The largest packet that has priority without a DSCP. Voice, games, DNS and TCP acknowledgements fit. `SMALL_IP` in the XDP
-/// program is the same.
+/// The largest packet that has priority without a DSCP. Voice, games, DNS and TCP acknowledgements fit.
+/// `SMALL_IP` in the XDP program is the same.
 const SMALL_BYTES: usize = 512;
-/// Expedited Forwarding (RFC 3246) and VOICE-ADMIT (RFC 5865), as in [`View::dscp_bits`].
+/// Expedited Forwarding (RFC 3246) and VOICE-ADMIT (RFC 5865), as in [`IpHeaderView::dscp_bits`].
 const VOICE: [u8; 2] = [46 << 2, 44 << 2];
 
 /// Why a packet may bypass the queue.
@@ -28,7 +28,7 @@ impl Priority {
 
     /// Returns the priority of an IP packet. The DSCP of TCP is ignored, because TCP would grow until it used
     /// the whole priority allowance.
-    pub(super) fn of(view: &View) -> Option<Self> {
+    pub(super) fn of(view: &IpHeaderView) -> Option<Self> {
         if VOICE.contains(&view.dscp_bits) && view.protocol != TCP {
             return Some(Self::Voice);
         }
@@ -41,7 +41,7 @@ impl Priority {
 pub(super) struct FlowId(pub(super) u32);
 
 impl FlowId {
-    pub(super) fn of(packet: &[u8], view: &View) -> Self {
+    pub(super) fn of(packet: &[u8], view: &IpHeaderView) -> Self {
         // Only the first fragment has the ports, but all fragments must stay in one flow.
         let (addresses, is_fragment) = match view.source.is_ipv4() {
             true => (12..20, ip::fragment_word(packet) != (false, 0)),

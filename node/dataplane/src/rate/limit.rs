@@ -9,13 +9,13 @@ use arc_swap::ArcSwapOption;
 
 use super::aggregate::Membership;
 use super::flow::Priority;
-use super::line_overhead::{Line, Overhead};
+use super::line_overhead::{AccessLine, Overhead};
 
 /// The highest supported rate in bit/s. A higher rate means unlimited.
 pub const RATE_MAX: u64 = 400_000_000_000;
 /// Virtual clock steps per nanosecond. At 10 Gbit/s, the smallest packet costs 500 steps.
-const STEPS: u64 = 16;
-pub(super) const STEPS_A_SECOND: u64 = STEPS * 1_000_000_000;
+const STEPS_PER_NS: u64 = 16;
+pub(super) const STEPS_PER_SECOND: u64 = STEPS_PER_NS * 1_000_000_000;
 /// The default burst. It is short because a line that is barely faster than the rate takes many times as long
 /// to drain a burst, from a queue without flow isolation.
 const BURST: Duration = Duration::from_millis(10);
@@ -30,11 +30,11 @@ const BURST_MIN: u64 = 800;
 /// burst would reduce throughput.
 const BURST_TIME_MIN: Duration = Duration::from_millis(4);
 /// Maximum burst: one year, in steps.
-const BURST_STEPS_MAX: u64 = 365 * 86_400 * STEPS_A_SECOND;
+const BURST_STEPS_MAX: u64 = 365 * 86_400 * STEPS_PER_SECOND;
 /// A policer reserves the last part of the burst for frames of at most this many bytes.
 const POLICED_SMALL: usize = 200;
 /// The part reserved for small frames is the burst divided by this.
-const FOR_SMALL: u64 = 8;
+const SMALL_FRAME_RESERVE_DIVISOR: u64 = 8;
 /// Packets that bypass the queue get at most the rate divided by this.
 const PRIORITY_SHARE: u64 = 4;
 /// The burst of packets that bypass the queue, at their share of the rate. Voice has twice as much, so other
@@ -56,7 +56,7 @@ pub struct Limit {
 /// A rate limit in fixed-point form for the XDP program, which has neither floating point nor wide
 /// multiplication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Tariff {
+pub struct XdpRateLimit {
     /// The cost of `1 << shift` bytes, in virtual clock steps.
     pub price: u32,
     /// The fixed-point scale of `price`, at most 63.
@@ -94,14 +94,14 @@ impl Limits {
     /// Like [`Self::new`], for a session whose excess traffic is dropped instead of queued.
     pub fn policed(up: (u64, u32), down: (u64, u32)) -> Self {
         Self {
-            up: Limit::with_default(up.0, up.1, POLICED_BURST),
-            down: Limit::with_default(down.0, down.1, POLICED_BURST),
+            up: Limit::with_default_burst(up.0, up.1, POLICED_BURST),
+            down: Limit::with_default_burst(down.0, down.1, POLICED_BURST),
             ..Self::default()
         }
     }
 
-    /// Lets the fast path drop a subscriber's excess instead of leaving it to the queues. `bursts` are the configured ones,
-    /// upstream and downstream, of which 0 selects the default.
+    /// Lets the fast path drop a subscriber's excess instead of leaving it to the queues. `bursts` are the
+    /// configured ones, upstream and downstream, of which 0 selects the default.
     pub fn policing(self, bursts: [u32; 2]) -> Self {
         let policed = |limit: Option<Limit>, burst| {
             limit.map(|limit| match burst {
@@ -120,13 +120,13 @@ impl Limits {
         }
     }
 
-    /// Makes the session a member of aggregates. A share is enforced by the session's own bucket, so a direction without a
-    /// limit gets the highest one.
+    /// Makes the session a member of aggregates. A share is enforced by the session's own bucket, so a
+    /// direction without a limit gets the highest one.
     pub fn within(self, membership: Membership, is_switched: bool) -> Self {
         if membership.is_empty() {
             return self;
         }
-        let highest = Limit::with_default(RATE_MAX, 0, if is_switched { POLICED_BURST } else { BURST });
+        let highest = Limit::with_default_burst(RATE_MAX, 0, if is_switched { POLICED_BURST } else { BURST });
         Self {
             up: self.up.or(highest),
             down: self.down.or(highest),
@@ -145,11 +145,11 @@ impl Limit {
     /// Creates a limit, or returns `None` if `rate` (bit/s) means unlimited. The burst is in bytes, and 0
     /// selects the default.
     pub fn new(rate: u64, burst: u32) -> Option<Self> {
-        Self::with_default(rate, burst, BURST)
+        Self::with_default_burst(rate, burst, BURST)
     }
 
     /// Like [`Self::new`], but also limits the session to the rate of its access line, if that is given.
-    pub fn on_line(rate: u64, burst: u32, line: Option<Line>) -> Option<Self> {
+    pub fn on_line(rate: u64, burst: u32, line: Option<AccessLine>) -> Option<Self> {
         let (rate, overhead) = line.map_or((rate, Overhead::default()), |line| line.with_fixed(rate));
         Self::new(rate, burst).map(|limit| Self { overhead, ..limit })
     }
@@ -168,12 +168,12 @@ impl Limit {
         (self.rate * FULL_PACKET as u64 / self.overhead.charged(FULL_PACKET) as u64).max(1)
     }
 
-    fn with_default(rate: u64, burst: u32, default: Duration) -> Option<Self> {
+    fn with_default_burst(rate: u64, burst: u32, default: Duration) -> Option<Self> {
         if rate == 0 || rate > RATE_MAX {
             return None;
         }
         let cost = |octets: u64| {
-            let steps = u128::from(octets) * 8 * u128::from(STEPS_A_SECOND) / u128::from(rate);
+            let steps = u128::from(octets) * 8 * u128::from(STEPS_PER_SECOND) / u128::from(rate);
             u64::try_from(steps).unwrap_or(u64::MAX).min(BURST_STEPS_MAX)
         };
         let burst = match burst {
@@ -189,7 +189,7 @@ impl Limit {
 
     /// Returns how long it takes to send `octets` bytes at this rate.
     pub fn time_of(&self, octets: usize) -> Duration {
-        Duration::from_nanos(self.cost(octets) / STEPS)
+        Duration::from_nanos(self.cost(octets) / STEPS_PER_NS)
     }
 
     /// How many bytes pass in this time.
@@ -199,13 +199,13 @@ impl Limit {
 
     /// Converts the limit for the XDP program. Returns `None` if the rate is below 30 bit/s or the burst
     /// exceeds about an hour.
-    pub fn tariff(&self) -> Option<Tariff> {
+    pub fn tariff(&self) -> Option<XdpRateLimit> {
         const SHIFT_MAX: u32 = 63;
         const BURST_SHIFT: u32 = 16;
-        let exact = ((8 * u128::from(STEPS_A_SECOND)) << SHIFT_MAX) / u128::from(self.rate);
+        let exact = ((8 * u128::from(STEPS_PER_SECOND)) << SHIFT_MAX) / u128::from(self.rate);
         // Keep the 32 most significant bits.
         let excess = u128::BITS - exact.leading_zeros() - u32::BITS;
-        Some(Tariff {
+        Some(XdpRateLimit {
             price: (exact >> excess) as u32,
             shift: SHIFT_MAX.checked_sub(excess)? as u8,
             burst: u32::try_from(self.burst >> BURST_SHIFT)
@@ -228,7 +228,7 @@ impl Limit {
     /// Returns the cost in steps of `bytes` bytes that already include the overhead. The product overflows
     /// only beyond 100 MB.
     fn cost_of_charged(&self, bytes: usize) -> u64 {
-        (bytes as u64 * 8 * STEPS_A_SECOND / self.rate).max(1)
+        (bytes as u64 * 8 * STEPS_PER_SECOND / self.rate).max(1)
     }
 }
 
@@ -253,12 +253,12 @@ impl Bucket {
         let before = (self.rate.swap(rate, Relaxed), self.burst.swap(burst, Relaxed));
         // Every shard sets the same limit, so reset the clocks only on a real change.
         if before != (rate, burst) {
-            self.until().store(0, Relaxed);
+            self.virtual_clock().store(0, Relaxed);
             self.priority_until.store(0, Relaxed);
         }
     }
 
-    fn until(&self) -> &AtomicU64 {
+    fn virtual_clock(&self) -> &AtomicU64 {
         self.elsewhere.load().as_deref().copied().unwrap_or(&self.until)
     }
 
@@ -267,13 +267,13 @@ impl Bucket {
         if self.limit().is_none() {
             return;
         }
-        clock.store(self.until().load(Relaxed), Relaxed);
+        clock.store(self.virtual_clock().load(Relaxed), Relaxed);
         self.elsewhere.store(Some(Arc::new(clock)));
     }
 
     /// Moves the bucket's state back from `clock`, if that is the clock in use.
     pub fn keep(&self, clock: &'static AtomicU64) {
-        if std::ptr::eq(self.until(), clock) {
+        if std::ptr::eq(self.virtual_clock(), clock) {
             self.until.store(clock.load(Relaxed), Relaxed);
             self.elsewhere.store(None);
         }
@@ -294,7 +294,7 @@ impl Bucket {
 
     /// Charges a packet and returns `true` if the limit allows it at `now` (time since boot).
     pub fn take(&self, limit: &Limit, now: Duration, bytes: usize) -> bool {
-        advance(self.until(), now, limit.burst, limit.cost(bytes))
+        advance(self.virtual_clock(), now, limit.burst, limit.cost(bytes))
     }
 
     /// Like [`Self::take`], for policing. The last part of the burst is reserved for small frames.
@@ -302,9 +302,14 @@ impl Bucket {
         let reserved = if bytes <= POLICED_SMALL {
             0
         } else {
-            limit.burst / FOR_SMALL
+            limit.burst / SMALL_FRAME_RESERVE_DIVISOR
         };
-        advance(self.until(), now, limit.burst - reserved, limit.cost(bytes))
+        advance(
+            self.virtual_clock(),
+            now,
+            limit.burst - reserved,
+            limit.cost(bytes),
+        )
     }
 
     /// Charges a packet if it may bypass the queue. The queued packets then wait longer, so the rate holds.
@@ -337,7 +342,7 @@ impl Bucket {
         };
         let cost = limit.cost_of_charged(bytes / largest * charged(largest) + charged(bytes % largest));
         let now = steps(now);
-        self.until()
+        self.virtual_clock()
             .fetch_update(Relaxed, Relaxed, |until| {
                 let after = until.max(now) + cost;
                 (after - now <= limit.burst).then_some(after)
@@ -347,7 +352,7 @@ impl Bucket {
 
     /// Charges a packet unconditionally.
     pub(super) fn charge(&self, limit: &Limit, now: Duration, bytes: usize) {
-        advance(self.until(), now, u64::MAX, limit.cost(bytes));
+        advance(self.virtual_clock(), now, u64::MAX, limit.cost(bytes));
     }
 
     /// Returns whether packets have to wait. The margin covers the time between two iterations of a packet
@@ -358,13 +363,13 @@ impl Bucket {
 
     /// Whether more than half of the burst is used, so that the fast path leaves the packets to the slow path.
     pub fn is_low(&self, limit: &Limit, now: Duration) -> bool {
-        self.until().load(Relaxed).saturating_sub(steps(now)) > limit.burst / 2
+        self.virtual_clock().load(Relaxed).saturating_sub(steps(now)) > limit.burst / 2
     }
 
     /// Returns the time until the next packet may pass, which can be zero.
     pub fn wait(&self, limit: &Limit, now: Duration) -> Duration {
-        let ahead = self.until().load(Relaxed).saturating_sub(steps(now));
-        Duration::from_nanos(ahead.saturating_sub(limit.burst).div_ceil(STEPS))
+        let ahead = self.virtual_clock().load(Relaxed).saturating_sub(steps(now));
+        Duration::from_nanos(ahead.saturating_sub(limit.burst).div_ceil(STEPS_PER_NS))
     }
 }
 
@@ -376,7 +381,7 @@ fn advance(clock: &AtomicU64, now: Duration, burst: u64, cost: u64) -> bool {
 }
 
 fn steps(time: Duration) -> u64 {
-    time.as_nanos() as u64 * STEPS
+    time.as_nanos() as u64 * STEPS_PER_NS
 }
 
 #[cfg(test)]
@@ -397,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn ten_seconds_are_within_three_percent_at_any_rate() {
+    fn throughput_is_within_three_percent_at_any_rate() {
         for rate in [
             64_000,
             128_000,
@@ -458,7 +463,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_packet_passes_whole_or_packet_by_packet() {
+    fn gso_packet_is_charged_in_full_or_not_at_all() {
         let limit = Limit::new(8_000_000, 80_000).expect("a rate");
         let (bucket, now) = (Bucket::default(), Duration::from_secs(1));
         assert!(bucket.take_all(&limit, now, 50_000, 1_000));
@@ -472,7 +477,7 @@ mod tests {
     }
 
     #[test]
-    fn the_fast_path_reckons_as_we_do() {
+    fn xdp_fixed_point_cost_matches_the_exact_cost() {
         for rate in [30, 64_000, 1_000_000, 99_999_999, 10_000_000_000, RATE_MAX] {
             let limit = Limit::new(rate, 0).expect("a rate");
             let tariff = limit.tariff().expect("it can");
@@ -491,7 +496,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_used_up_stays_so_when_the_clock_changes() {
+    fn bucket_state_survives_moving_to_and_from_the_xdp_map() {
         static CLOCK: AtomicU64 = AtomicU64::new(7);
         let limit = Limit::new(8_000, 1_000).expect("a rate");
         let (bucket, now) = (Bucket::default(), Duration::from_secs(1));
@@ -530,7 +535,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rate_that_changes_begins_anew_and_one_that_is_set_again_does_not() {
+    fn bucket_is_reset_only_when_the_limit_changes() {
         let buckets = Buckets::default();
         assert_eq!(buckets.down.limit(), None);
         buckets.set(&Limits::new((0, 0), (8_000, 1_000)));
@@ -547,7 +552,7 @@ mod tests {
     }
 
     #[test]
-    fn what_limits_nothing_is_no_limit() {
+    fn zero_or_excessive_rate_means_unlimited() {
         assert_eq!(Limit::new(0, 7), None);
         assert_eq!(Limit::new(1_000_000_000_000, 0), None);
         assert!(Limits::new((0, 0), (0, 5)).is_unlimited());

@@ -22,7 +22,7 @@ pub enum Medium {
 
 /// The rate and framing of an access line, for one direction of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Line {
+pub struct AccessLine {
     /// The usable rate in bit/s on the medium.
     pub rate: u64,
     /// The line's framing.
@@ -31,7 +31,7 @@ pub struct Line {
     pub overhead: u8,
 }
 
-impl Line {
+impl AccessLine {
     /// Returns the rate and overhead for a single bucket that enforces both this line's rate and `fixed`, an
     /// IP-level rate (0 for none).
     pub(super) fn with_fixed(&self, fixed: u64) -> (u64, Overhead) {
@@ -112,7 +112,7 @@ mod tests {
         ];
         for (medium, overhead, bytes, on_line) in cases {
             for fixed in [0, 2_000_000, 6_000_000, 7_900_000, 50_000_000] {
-                let line = Line {
+                let line = AccessLine {
                     rate: SPEED,
                     medium,
                     overhead,
@@ -133,8 +133,8 @@ mod tests {
     }
 
     #[test]
-    fn each_segment_of_a_large_packet_has_the_overhead() {
-        let line = Line {
+    fn each_segment_of_a_gso_packet_is_charged_the_overhead() {
+        let line = AccessLine {
             rate: 8_000_000,
             medium: Medium::Ethernet,
             overhead: 50,
@@ -146,9 +146,9 @@ mod tests {
     }
 
     #[test]
-    fn no_speed_removes_the_fixed_rate() {
+    fn fixed_rate_applies_at_any_line_rate() {
         for rate in [0, 1, 64, u64::MAX] {
-            let line = Line {
+            let line = AccessLine {
                 rate,
                 medium: Medium::Atm,
                 overhead: u8::MAX,

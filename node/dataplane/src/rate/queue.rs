@@ -38,13 +38,13 @@ struct Flow {
 
 /// A ring buffer of flow indexes in round-robin order.
 #[derive(Debug)]
-struct Turns {
+struct RoundRobin {
     numbers: [u8; FLOWS],
     first: usize,
     len: usize,
 }
 
-impl Turns {
+impl RoundRobin {
     const EMPTY: Self = Self {
         numbers: [0; FLOWS],
         first: 0,
@@ -72,8 +72,8 @@ pub(super) struct Queue {
     flows: [Flow; FLOWS],
     /// One bit for each flow that is in `new` or in `old`.
     in_use: u64,
-    new: Turns,
-    old: Turns,
+    new: RoundRobin,
+    old: RoundRobin,
     packets: u32,
     bytes: usize,
 }
@@ -83,8 +83,8 @@ impl Default for Queue {
         Self {
             flows: std::array::from_fn(|_| Flow::default()),
             in_use: 0,
-            new: Turns::EMPTY,
-            old: Turns::EMPTY,
+            new: RoundRobin::EMPTY,
+            old: RoundRobin::EMPTY,
             packets: 0,
             bytes: 0,
         }
@@ -144,7 +144,7 @@ impl Queue {
             let flow = &mut self.flows[number];
             let is_late = flow
                 .codel
-                .drops(now, now.saturating_sub(since), flow.bytes as usize, target);
+                .should_drop(now, now.saturating_sub(since), flow.bytes as usize, target);
             if !is_late || ecn::mark(&mut out[..length]) {
                 flow.deficit -= length as i32;
                 (popped.length, popped.is_marked) = (Some(length), is_late);

@@ -9,8 +9,8 @@ use super::arena::Arena;
 use super::flow::{FlowId, Priority};
 use super::limit::{Bucket, Limit};
 use super::queue::{Popped, Queue};
-use crate::ip::View;
-use crate::routes::AssignedMap;
+use crate::ip::IpHeaderView;
+use crate::routes::TrustedKeyMap;
 use crate::slab::Slab;
 
 /// Maximum number of queued packets in one shaper. Further packets are dropped and counted as `rate_full`.
@@ -38,7 +38,7 @@ pub type Rate<'a> = (Limit, &'a Bucket);
 
 /// The result of offering a packet to the shaper.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Offered {
+pub enum OfferResult {
     /// The packet has been charged and may be sent now.
     Send,
     /// The packet was queued.
@@ -55,14 +55,14 @@ pub enum Offered {
 #[derive(Debug, Default)]
 pub struct Shaper {
     arena: Option<Box<Arena>>,
-    waiting: Slab<Waiting>,
-    index: AssignedMap<u32, u32>,
+    waiting: Slab<SessionQueue>,
+    index: TrustedKeyMap<u32, u32>,
     /// One entry for each session with a queue, except the session that is being drained.
     due: BinaryHeap<Reverse<(Duration, u32)>>,
 }
 
 #[derive(Debug)]
-struct Waiting {
+struct SessionQueue {
     ids: SessionIds,
     queue: Queue,
 }
@@ -84,30 +84,36 @@ impl Shaper {
         &mut self,
         ids: SessionIds,
         packet: &[u8],
-        view: &View,
+        view: &IpHeaderView,
         now: Duration,
         (limit, bucket): Rate<'_>,
-    ) -> Offered {
+    ) -> OfferResult {
         let queue = self.queue(ids);
         if queue.is_none() && bucket.take(&limit, now, packet.len()) {
-            return Offered::Send;
+            return OfferResult::Send;
         }
         let flow = FlowId::of(packet, view);
         // A packet never overtakes its own flow, so a flow that builds a queue loses its priority.
         let priority = Priority::of(view).filter(|_| !queue.is_some_and(|queue| queue.has(flow)));
         if priority.is_some_and(|priority| bucket.take_ahead(&limit, now, packet.len(), priority)) {
-            return Offered::Send;
+            return OfferResult::Send;
         }
         let bytes_max = limit.bytes_in(QUEUE_TIME_MAX).max(QUEUE_BYTES_MIN);
         match self.open(ids, || now + bucket.wait(&limit, now).min(WAIT_MAX)) {
             Some((queue, arena)) => enqueue(queue, arena, (flow, packet), now, bytes_max),
-            None => Offered::Full,
+            None => OfferResult::Full,
         }
     }
 
     /// Queues a packet that waits for something other than a rate limit. Such packets leave half of the
     /// buffer space free for shaping.
-    pub fn hold(&mut self, ids: SessionIds, packet: &[u8], view: &View, now: Duration) -> Offered {
+    pub fn hold(
+        &mut self,
+        ids: SessionIds,
+        packet: &[u8],
+        view: &IpHeaderView,
+        now: Duration,
+    ) -> OfferResult {
         match self
             .open(ids, || now)
             .filter(|(_, arena)| arena.free() > PACKETS_MAX / 2)
@@ -115,7 +121,7 @@ impl Shaper {
             Some((queue, arena)) => {
                 enqueue(queue, arena, (FlowId::of(packet, view), packet), now, usize::MAX)
             }
-            None => Offered::Full,
+            None => OfferResult::Full,
         }
     }
 
@@ -124,7 +130,8 @@ impl Shaper {
         self.index.contains_key(&key(ids))
     }
 
-    /// Charges several packets if they can all pass at once, as [`Bucket::take_all`] does. Otherwise they must be offered one by one.
+    /// Charges several packets if they can all pass at once, as [`Bucket::take_all`] does. Otherwise they
+    /// must be offered one by one.
     pub fn passes(
         &self,
         ids: SessionIds,
@@ -154,8 +161,8 @@ impl Shaper {
         self.due.push(Reverse((until, number)));
     }
 
-    /// Charges the next packet of the session that is being drained, and copies it to the start of `out`. Returns no packet if
-    /// the queue is empty or the rate is used up.
+    /// Charges the next packet of the session that is being drained, and copies it to the start of `out`.
+    /// Returns no packet if the queue is empty or the rate is used up.
     pub fn pop(&mut self, number: u32, now: Duration, rate: Option<Rate<'_>>, out: &mut [u8]) -> Popped {
         let wait = rate.map_or(Duration::ZERO, |(limit, bucket)| bucket.wait(&limit, now));
         if !wait.is_zero() {
@@ -200,7 +207,7 @@ impl Shaper {
             None if self.index.len() >= PACKETS_MAX as usize => return None,
             None => {
                 let queue = Queue::default();
-                let number = self.waiting.insert(Waiting { ids, queue });
+                let number = self.waiting.insert(SessionQueue { ids, queue });
                 self.index.insert(key(ids), number);
                 self.wait(number, due());
                 number
@@ -213,7 +220,7 @@ impl Shaper {
     }
 
     fn retire(&mut self, number: u32) {
-        if let Some(Waiting { ids, .. }) = self.waiting.remove(number) {
+        if let Some(SessionQueue { ids, .. }) = self.waiting.remove(number) {
             self.index.remove(&key(ids));
         }
     }
@@ -225,9 +232,9 @@ fn enqueue(
     (flow, packet): (FlowId, &[u8]),
     now: Duration,
     bytes_max: usize,
-) -> Offered {
+) -> OfferResult {
     if !queue.push(arena, flow, packet, now) {
-        return Offered::Full;
+        return OfferResult::Full;
     }
     let mut dropped = 0;
     while (queue.packets() > PACKETS_PER_SESSION_MAX || queue.bytes() > bytes_max)
@@ -237,9 +244,9 @@ fn enqueue(
     }
     if dropped == 0 && queue.packets() > (arena.free() / FREE_SLOTS_PER_PACKET).max(1) {
         queue.drop_fattest(arena);
-        return Offered::Full;
+        return OfferResult::Full;
     }
-    Offered::Waits { dropped }
+    OfferResult::Waits { dropped }
 }
 
 fn key((tunnel, session): SessionIds) -> u32 {

@@ -8,8 +8,8 @@ use proptest::prelude::*;
 
 use super::flow::FlowId;
 use super::shaper::PACKETS_MAX;
-use super::{Bucket, Limit, Offered, SLOT_BYTES, Shaper};
-use crate::ip::{self, View};
+use super::{Bucket, Limit, OfferResult, SLOT_BYTES, Shaper};
+use crate::ip::{self, IpHeaderView};
 use crate::{checksum, ecn};
 
 const IDS: (u16, u16) = (4, 10);
@@ -32,14 +32,14 @@ struct Sender {
 
 impl Sender {
     /// Builds a packet whose payload starts with the send time.
-    fn packet(&self, now: Duration) -> (Vec<u8>, View) {
+    fn packet(&self, now: Duration) -> (Vec<u8>, IpHeaderView) {
         let (mut packet, mut payload) = (Vec::new(), vec![0; self.bytes - 28]);
         payload[..8].copy_from_slice(&(now.as_micros() as u64).to_be_bytes());
         let builder = PacketBuilder::ipv4([192, 0, 2, 9], [10, 0, 0, 1], 64).udp(self.port, 53);
         builder.write(&mut packet, &payload).expect("a vector has room");
         packet[1] = self.tos;
         ip::set_checksum(&mut packet[..20]);
-        let view = View::parse(&packet).expect("a whole packet");
+        let view = IpHeaderView::parse(&packet).expect("a whole packet");
         (packet, view)
     }
 }
@@ -63,7 +63,7 @@ struct FlowTotals {
 }
 
 /// One direction of a session.
-struct Line {
+struct ShapedLink {
     shaper: Shaper,
     limit: Limit,
     bucket: Bucket,
@@ -72,7 +72,7 @@ struct Line {
     dropped: u64,
 }
 
-impl Line {
+impl ShapedLink {
     fn new(rate: u64, burst: u32) -> Self {
         Self {
             shaper: Shaper::default(),
@@ -106,9 +106,9 @@ impl Line {
             .shaper
             .offer(IDS, &packet, &view, now, (self.limit, &self.bucket))
         {
-            Offered::Send => self.note(&packet, now),
-            Offered::Waits { dropped } => self.dropped += u64::from(dropped),
-            Offered::Full => panic!("one session cannot fill the shaper"),
+            OfferResult::Send => self.record_sent(&packet, now),
+            OfferResult::Waits { dropped } => self.dropped += u64::from(dropped),
+            OfferResult::Full => panic!("one session cannot fill the shaper"),
         }
     }
 
@@ -122,7 +122,7 @@ impl Line {
                 self.dropped += u64::from(popped.dropped);
                 let Some(length) = popped.length else { break };
                 assert_eq!(popped.is_marked, out[1] & ecn::ECN == ecn::CE);
-                self.note(&out[..length], now);
+                self.record_sent(&out[..length], now);
             }
         }
     }
@@ -139,7 +139,7 @@ impl Line {
         );
     }
 
-    fn note(&mut self, packet: &[u8], now: Duration) {
+    fn record_sent(&mut self, packet: &[u8], now: Duration) {
         assert_eq!(checksum::of(&packet[..20]), 0);
         let sent = Duration::from_micros(u64::from_be_bytes(*packet[28..].first_chunk().expect("a time")));
         let flow = self
@@ -169,14 +169,14 @@ fn bulk(flows: u16, rate: u64) -> Vec<Sender> {
 }
 
 /// Sixteen flows of 50 packets per second.
-fn calls(bytes: usize, tos: u8) -> Vec<Sender> {
+fn voice_calls(bytes: usize, tos: u8) -> Vec<Sender> {
     Vec::from_iter((5_000..5_016).map(|port| sender(port, bytes, tos, bytes as u64 * 8 * 50)))
 }
 
 #[test]
 fn the_rate_holds_within_two_percent_for_any_packet_size() {
     for (rate, bytes) in [(MBIT, 1_000), (MBIT, 64), (50 * MBIT, 1_492), (200 * MBIT, 1_492)] {
-        let line = Line::run(rate, &[sender(1, bytes, 0, 2 * rate)]);
+        let line = ShapedLink::run(rate, &[sender(1, bytes, 0, 2 * rate)]);
         let in_time = line.passed.iter().filter(|(at, _)| *at <= ms(3_000));
         let ratio = (in_time.count() * bytes * 8) as f64 / (3 * rate) as f64;
         assert!(
@@ -187,9 +187,13 @@ fn the_rate_holds_within_two_percent_for_any_packet_size() {
 }
 
 #[test]
-fn calls_neither_wait_nor_lose_packets_beside_bulk_flows() {
-    for (flows, calls) in [(1, calls(200, EF)), (32, calls(200, EF)), (32, calls(280, 0))] {
-        let line = Line::run(10 * MBIT, &[bulk(flows, 10 * MBIT), calls.clone()].concat());
+fn voice_has_no_delay_or_loss_alongside_bulk_flows() {
+    for (flows, calls) in [
+        (1, voice_calls(200, EF)),
+        (32, voice_calls(200, EF)),
+        (32, voice_calls(280, 0)),
+    ] {
+        let line = ShapedLink::run(10 * MBIT, &[bulk(flows, 10 * MBIT), calls.clone()].concat());
         assert!(line.dropped > 1_000);
         for flow in calls.iter().map(|call| line.flows[&call.port]) {
             assert_eq!(
@@ -202,9 +206,9 @@ fn calls_neither_wait_nor_lose_packets_beside_bulk_flows() {
 }
 
 #[test]
-fn a_thin_flow_of_large_packets_waits_for_no_bulk_flow() {
+fn sparse_flow_of_large_packets_is_not_delayed_by_bulk_flows() {
     let video = sender(5_000, 1_200, 0, 200_000);
-    let flow = Line::run(50 * MBIT, &[bulk(32, 50 * MBIT), vec![video]].concat()).flows[&video.port];
+    let flow = ShapedLink::run(50 * MBIT, &[bulk(32, 50 * MBIT), vec![video]].concat()).flows[&video.port];
     assert!(
         flow.passed == flow.offered && flow.longest_wait < ms(10),
         "{flow:?}"
@@ -215,7 +219,7 @@ fn a_thin_flow_of_large_packets_waits_for_no_bulk_flow() {
 fn a_bulk_flow_gains_nothing_from_ef_or_from_small_packets() {
     for (bytes, tos) in [(1_492, EF), (200, EF), (200, 0)] {
         let greedy = sender(5_000, bytes, tos, 10 * MBIT);
-        let share = Line::run(10 * MBIT, &[bulk(9, 10 * MBIT), vec![greedy]].concat()).share(&[greedy]);
+        let share = ShapedLink::run(10 * MBIT, &[bulk(9, 10 * MBIT), vec![greedy]].concat()).share(&[greedy]);
         assert!((0.08..0.13).contains(&share), "{bytes} bytes, TOS {tos}: {share}");
     }
 }
@@ -236,7 +240,8 @@ fn priority_is_limited_to_a_quarter_of_the_rate_and_voice_comes_first() {
 
 #[test]
 fn a_standing_queue_marks_a_flow_with_ecn_and_drops_from_one_without() {
-    let [with, without] = [ECT, 0].map(|tos| Line::run(10 * MBIT, &[sender(1, 1_000, tos, 10_300_000)]));
+    let [with, without] =
+        [ECT, 0].map(|tos| ShapedLink::run(10 * MBIT, &[sender(1, 1_000, tos, 10_300_000)]));
     assert!(
         with.dropped == 0 && with.flows[&1].marked > 10,
         "{:?}",
@@ -251,7 +256,7 @@ fn a_standing_queue_marks_a_flow_with_ecn_and_drops_from_one_without() {
 
 #[test]
 fn a_flow_that_ignores_marks_waits_no_longer_than_the_limit() {
-    let flow = Line::run(10 * MBIT, &[sender(1, 1_000, ECT, 11 * MBIT)]).flows[&1];
+    let flow = ShapedLink::run(10 * MBIT, &[sender(1, 1_000, ECT, 11 * MBIT)]).flows[&1];
     assert!(
         flow.passed < flow.offered && flow.longest_wait <= ms(126),
         "{flow:?}"
@@ -259,7 +264,7 @@ fn a_flow_that_ignores_marks_waits_no_longer_than_the_limit() {
 }
 
 #[test]
-fn flooded_sessions_leave_room_for_another_one() {
+fn flooded_sessions_leave_buffer_space_for_others() {
     let (limit, mut shaper) = (
         Limit::new(1_000 * MBIT, 1_600).expect("a rate"),
         Shaper::default(),
@@ -280,16 +285,16 @@ fn flooded_sessions_leave_room_for_another_one() {
     };
     assert!(
         (0..30_000)
-            .filter(|at| offer(1 + at % 100) == Offered::Full)
+            .filter(|at| offer(1 + at % 100) == OfferResult::Full)
             .count()
             > 10_000
     );
-    assert!((0..50).all(|_| offer(0) == Offered::Waits { dropped: 0 }));
+    assert!((0..50).all(|_| offer(0) == OfferResult::Waits { dropped: 0 }));
 
     let long = [&packet[..], &[0; SLOT_BYTES]].concat();
     assert_eq!(
         shaper.offer((4, 0), &long, &view, ms(0), (limit, &buckets[0])),
-        Offered::Full
+        OfferResult::Full
     );
     let mut queued = 0;
     while let Some((number, _)) = shaper.take_due(ms(1_000)) {
@@ -300,11 +305,11 @@ fn flooded_sessions_leave_room_for_another_one() {
 }
 
 #[test]
-fn ports_tell_flows_apart_except_in_fragments() {
+fn flow_hash_includes_ports_except_for_fragments() {
     let id = |port, fragment: Option<(bool, u16)>| {
         let (mut packet, _) = sender(port, 100, 0, 0).packet(ms(0));
         fragment.inspect(|(more, offset)| ip::set_fragment_word(&mut packet, *more, *offset));
-        FlowId::of(&packet, &View::parse(&packet).expect("a whole packet")).0
+        FlowId::of(&packet, &IpHeaderView::parse(&packet).expect("a whole packet")).0
     };
     let ids = std::collections::BTreeSet::from_iter((0..1_000).map(|port| id(port, None)));
     assert_eq!(ids.len(), 1_000);
@@ -317,7 +322,7 @@ proptest! {
         rate in 500_000_u64..100_000_000,
         arrivals in prop::collection::vec((0_u64..2_000, 0_u16..8, 40_usize..1_500, prop::sample::select(&[0, EF, ECT])), 50..400),
     ) {
-        let (mut line, mut now) = (Line::new(rate, 1_600), ms(1_000));
+        let (mut line, mut now) = (ShapedLink::new(rate, 1_600), ms(1_000));
         for (gap, port, bytes, tos) in arrivals {
             now += Duration::from_micros(gap);
             line.drain(now);

@@ -22,7 +22,7 @@ fn route(table: &ForwardingTable, last: u8) -> Option<(u16, u16)> {
 }
 
 #[test]
-fn the_same_session_id_in_two_tunnels() {
+fn two_tunnels_can_use_the_same_session_id() {
     let table = table();
     assert_eq!(
         (route(&table, 1), route(&table, 9)),
@@ -32,7 +32,7 @@ fn the_same_session_id_in_two_tunnels() {
 }
 
 #[test]
-fn a_removed_session_takes_its_routes_and_nothing_else() {
+fn removing_a_session_removes_only_its_own_routes() {
     let mut table = table();
     table.apply(TableUpdate::RemoveSession(tunnel_id(1), session_id(10)));
     table.apply(TableUpdate::RemoveSession(tunnel_id(1), session_id(10)));
@@ -45,7 +45,7 @@ fn a_removed_session_takes_its_routes_and_nothing_else() {
 }
 
 #[test]
-fn a_session_that_was_found_is_not_found_again_when_it_is_gone_or_another() {
+fn lookup_cache_never_returns_a_removed_or_different_session() {
     let mut table = table();
     let found = [10, 11, 10].map(|id| table.find_session_again(1, id));
     assert_eq!(found, [10, 11, 10].map(|id| table.find_session(1, id)));
@@ -80,7 +80,7 @@ fn an_update_replaces_addresses_and_keeps_the_receive_sequence() {
 }
 
 #[test]
-fn an_address_given_on_is_not_taken_away_by_its_last_holder() {
+fn reassigned_address_survives_removal_of_its_previous_session() {
     let mut table = table();
     table.apply(TableUpdate::Session(session(2, 30, [10, 0, 0, 1])));
     table.apply(TableUpdate::RemoveSession(tunnel_id(1), session_id(10)));
@@ -103,7 +103,7 @@ fn shared_route(first: (u32, u64), second: (u32, u64)) -> ForwardingTable {
 }
 
 #[test]
-fn of_two_sessions_with_one_route_the_lower_metric_has_it_and_the_other_takes_over() {
+fn lower_metric_wins_a_shared_route_and_the_other_is_the_backup() {
     let holder = |table: &ForwardingTable| {
         let index = table.route([192, 0, 2, 5].into())?;
         Some(table.session(index).id.get())
@@ -149,7 +149,7 @@ fn endpoints_live_as_long_as_a_tunnel_uses_them() {
 }
 
 #[test]
-fn sessions_carry_what_the_way_to_their_lac_leaves() {
+fn session_mtu_follows_the_path_mtu_to_the_lac() {
     let mut table = table();
     let way = tunnel(1);
     table.apply(TableUpdate::Tunnel(way.clone()));
@@ -179,7 +179,7 @@ fn sessions_carry_what_the_way_to_their_lac_leaves() {
 }
 
 #[test]
-fn a_session_stays_small() {
+fn session_fits_into_a_cache_line() {
     assert!(
         std::mem::size_of::<Session>() <= 64,
         "{}",

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use holdfast_protocol::{SessionId, TunnelId};
 
-use super::{ForwardingTable, MIN_MTU, Session, Tunnel, Wire, encapsulation, key};
+use super::{ForwardingTable, MIN_MTU, Session, Tunnel, V3SessionState, encapsulation, key};
 use crate::encapsulation::Encapsulation;
 use crate::entry::{SessionEntry, TableUpdate, TunnelEntry};
 use crate::ipsec::{Protection, Rules};
@@ -15,11 +15,11 @@ use crate::slab::NONE;
 use crate::{mppe, path_mtu};
 
 /// Returns the largest packet that reaches the subscriber unfragmented, given the tunnel's path MTU.
-fn carried(tunnel: &Tunnel, session: &Session, encapsulation: &Encapsulation) -> u16 {
+fn effective_mtu(tunnel: &Tunnel, session: &Session, encapsulation: &Encapsulation) -> u16 {
     let takes = session.shared.takes();
     let overhead = encapsulation.overhead(&tunnel.peer, session.sequencing)
         + if session.encrypted { mppe::OVERHEAD } else { 0 };
-    let room = path_mtu::room(tunnel.shared.path_mtu(), overhead);
+    let room = path_mtu::inner_mtu(tunnel.shared.path_mtu(), overhead);
     takes.min(room).max(MIN_MTU)
 }
 
@@ -111,7 +111,7 @@ impl ForwardingTable {
                 .sessions
                 .get_mut(*session)
                 .expect("a tunnel lists sessions that exist");
-            session.mtu = carried(
+            session.mtu = effective_mtu(
                 tunnel,
                 session,
                 &encapsulation(&self.wires, session, || tunnel.id),
@@ -148,7 +148,7 @@ impl ForwardingTable {
             Encapsulation::V2(tunnel, session) => Some((tunnel, session)),
             Encapsulation::V3(pseudowire) => {
                 let receive = self.wires.get(&key).map(|wire| wire.receive).unwrap_or_default();
-                self.wires.insert(key, Wire { pseudowire, receive });
+                self.wires.insert(key, V3SessionState { pseudowire, receive });
                 None
             }
         };
@@ -171,7 +171,7 @@ impl ForwardingTable {
             shared: entry.shared,
             place: tunnel.sessions.len() as u16,
         };
-        session.mtu = carried(tunnel, &session, &entry.encapsulation);
+        session.mtu = effective_mtu(tunnel, &session, &entry.encapsulation);
         let index = match self.session_index.get(&key) {
             Some(index) => {
                 let known = self

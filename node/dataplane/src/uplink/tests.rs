@@ -20,12 +20,12 @@ const FAR: [u8; 16] = [0x20, 1, 0x0d, 0xb8, 0xff, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 
 
 /// Test fixture with tunnel 4 on shard 0, and its sessions 10 (open), 11 (not open), 12 (sequenced) and 13
 /// (with IPv6).
-struct Bench {
+struct UplinkFixture {
     table: ForwardingTable,
-    policy: Policy,
+    policy: ShardPolicy,
 }
 
-impl Bench {
+impl UplinkFixture {
     fn new() -> Self {
         let mut table = ForwardingTable::new(&["0.0.0.0:1701".parse().expect("an address")]);
         table.apply(TableUpdate::Tunnel(tunnel(4)));
@@ -45,7 +45,7 @@ impl Bench {
         }
         Self {
             table,
-            policy: Policy {
+            policy: ShardPolicy {
                 shard: 0,
                 shards: SHARDS,
                 own_address: OWN,
@@ -54,11 +54,11 @@ impl Bench {
         }
     }
 
-    fn input(&mut self, datagram: &[u8]) -> Uplink {
+    fn input(&mut self, datagram: &[u8]) -> UplinkAction {
         self.input_from(peer(), datagram)
     }
 
-    fn input_from(&mut self, from: SocketAddr, datagram: &[u8]) -> Uplink {
+    fn input_from(&mut self, from: SocketAddr, datagram: &[u8]) -> UplinkAction {
         classify(&mut self.table, &self.policy, from, &mut datagram.to_vec(), 5)
     }
 
@@ -68,7 +68,7 @@ impl Bench {
     }
 
     /// Returns when the last datagram arrived from the tunnel's peer.
-    fn heard(&self) -> Option<std::time::Duration> {
+    fn tunnel_last_received(&self) -> Option<std::time::Duration> {
         self.table.tunnel(4).expect("it exists").shared.last_received()
     }
 
@@ -103,23 +103,26 @@ fn from_subscriber() -> Vec<u8> {
 
 #[test]
 fn user_data_goes_to_the_tun_without_padding() {
-    let mut bench = Bench::new();
+    let mut bench = UplinkFixture::new();
     let mut frame = from_subscriber();
     frame.extend_from_slice(&[0; 9]);
-    let Uplink::Packet { session, packet } = bench.input(&data(10, None, &frame)) else {
+    let UplinkAction::Packet { session, packet } = bench.input(&data(10, None, &frame)) else {
         panic!("it is for the TUN")
     };
     assert_eq!((bench.table.session(session).id.get(), packet), (10, 10..41));
     let now = Some(std::time::Duration::from_millis(5));
     assert_eq!(
-        (bench.session(10).shared.last_received(), bench.heard()),
+        (
+            bench.session(10).shared.last_received(),
+            bench.tunnel_last_received()
+        ),
         (now, now)
     );
 }
 
 #[test]
 fn s_1_to_s_4_malformed_datagrams_drop_before_any_look_up() {
-    let mut bench = Bench::new();
+    let mut bench = UplinkFixture::new();
     let cases: [(&[u8], DropReason); 4] = [
         (&[0, 2, 0, 4, 0], DropReason::Runt),
         (&[0, 1, 0, 4, 0, 10], DropReason::Version),
@@ -127,100 +130,100 @@ fn s_1_to_s_4_malformed_datagrams_drop_before_any_look_up() {
         (&[0x40, 2, 0, 99, 0, 4, 0, 10], DropReason::Length),
     ];
     for (datagram, reason) in cases {
-        assert_eq!(bench.input(datagram), Uplink::Drop(reason));
+        assert_eq!(bench.input(datagram), UplinkAction::Drop(reason));
     }
-    assert_eq!(bench.heard(), None);
+    assert_eq!(bench.tunnel_last_received(), None);
 }
 
 #[test]
-fn control_goes_to_the_control_side_with_its_end() {
-    let mut bench = Bench::new();
+fn control_message_goes_to_the_control_plane_without_padding() {
+    let mut bench = UplinkFixture::new();
     let zlb = [0xc8, 2, 0, 12, 0, 4, 0, 0, 0, 1, 0, 1, 0xee];
-    assert_eq!(bench.input(&zlb), Uplink::Control { tunnel: 4, end: 12 });
+    assert_eq!(bench.input(&zlb), UplinkAction::Control { tunnel: 4, end: 12 });
     let stranger = "203.0.113.9:4444".parse().expect("an address");
     let sccrq = [0xc8, 2, 0, 12, 0, 0, 0, 0, 0, 0, 0, 0];
     assert_eq!(
         bench.input_from(stranger, &sccrq),
-        Uplink::Control { tunnel: 0, end: 12 }
+        UplinkAction::Control { tunnel: 0, end: 12 }
     );
 }
 
 #[test]
 fn s_7_control_for_an_unknown_tunnel_drops() {
-    let mut bench = Bench::new();
+    let mut bench = UplinkFixture::new();
     let zlb = [0xc8, 2, 0, 12, 0, 8, 0, 0, 0, 1, 0, 1];
-    assert_eq!(bench.input(&zlb), Uplink::Drop(DropReason::UnknownTunnel));
+    assert_eq!(bench.input(&zlb), UplinkAction::Drop(DropReason::UnknownTunnel));
 }
 
 #[test]
 fn s_8_another_address_or_port_is_a_spoof() {
-    let mut bench = Bench::new();
+    let mut bench = UplinkFixture::new();
     let zlb = vec![0xc8, 2, 0, 12, 0, 4, 0, 0, 0, 1, 0, 1];
     let ppp = data(10, None, &[0xff, 3, 0xc0, 0x21, 9, 1, 0, 8, 0, 0, 0, 0]);
     for datagram in [zlb, ppp, data(10, None, &from_subscriber())] {
         for from in ["192.0.2.1:1702", "192.0.2.2:1701"] {
             let verdict = bench.input_from(from.parse().expect("an address"), &datagram);
-            assert_eq!(verdict, Uplink::Drop(DropReason::Spoof));
+            assert_eq!(verdict, UplinkAction::Drop(DropReason::Spoof));
         }
     }
-    assert_eq!(bench.heard(), None);
+    assert_eq!(bench.tunnel_last_received(), None);
 }
 
 #[test]
-fn only_the_control_message_of_an_lns_that_was_just_dialled_may_come_from_another_port() {
-    let mut bench = Bench::new();
+fn only_the_first_reply_on_an_outbound_tunnel_may_change_port() {
+    let mut bench = UplinkFixture::new();
     let entry = tunnel(4);
     entry.shared.set_awaits_answer(true);
     bench.table.apply(TableUpdate::Tunnel(entry));
     let zlb = [0xc8, 2, 0, 12, 0, 4, 0, 0, 0, 1, 0, 1];
     let mut from =
         |from: &str, datagram: &[u8]| bench.input_from(from.parse().expect("an address"), datagram);
-    let spoof = Uplink::Drop(DropReason::Spoof);
+    let spoof = UplinkAction::Drop(DropReason::Spoof);
     assert_eq!(
         from("192.0.2.1:1702", &zlb),
-        Uplink::Control { tunnel: 4, end: 12 }
+        UplinkAction::Control { tunnel: 4, end: 12 }
     );
     assert_eq!(from("192.0.2.2:1701", &zlb), spoof);
     assert_eq!(from("192.0.2.1:1702", &data(10, None, &from_subscriber())), spoof);
 }
 
 #[test]
-fn a_tunnel_of_another_shard_is_handed_over_unread() {
-    let mut bench = Bench::new();
+fn datagram_for_another_shards_tunnel_is_passed_to_that_shard() {
+    let mut bench = UplinkFixture::new();
     bench.policy.shard = 1;
     assert_eq!(
         bench.input(&data(10, None, &from_subscriber())),
-        Uplink::Foreign { shard: 0 }
+        UplinkAction::Foreign { shard: 0 }
     );
 }
 
 #[test]
-fn s_90_unknown_tunnel_unknown_session_and_session_0() {
-    let mut bench = Bench::new();
+fn s_90_data_for_an_unknown_tunnel_or_session_is_dropped() {
+    let mut bench = UplinkFixture::new();
     let mut unknown_tunnel = data(10, None, &from_subscriber());
     unknown_tunnel[3] = 8;
     assert_eq!(
         bench.input(&unknown_tunnel),
-        Uplink::Drop(DropReason::UnknownTunnel)
+        UplinkAction::Drop(DropReason::UnknownTunnel)
     );
     unknown_tunnel[3] = 0;
     assert_eq!(
         bench.input(&unknown_tunnel),
-        Uplink::Drop(DropReason::UnknownTunnel)
+        UplinkAction::Drop(DropReason::UnknownTunnel)
     );
     for session in [0, 99] {
         let verdict = bench.input(&data(session, None, &from_subscriber()));
-        assert_eq!(verdict, Uplink::Drop(DropReason::UnknownSession));
+        assert_eq!(verdict, UplinkAction::Drop(DropReason::UnknownSession));
     }
 }
 
 /// This node's table may lag behind that of the node that accepted the call.
 #[test]
-fn s_91_what_begins_a_negotiation_may_be_of_a_session_that_is_yet_to_come() {
-    let mut bench = Bench::new();
+fn s_91_configure_request_for_a_not_yet_known_session_is_kept() {
+    let mut bench = UplinkFixture::new();
     let (tunnel, session) = (tunnel_id(4), session_id(99));
     let request = [0xff, 3, 0xc0, 0x21, 1, 1, 0, 4];
-    let early = Uplink::Early {
+    let early = UplinkAction::Early {
         tunnel,
         session,
         frame: 6..14,
@@ -233,24 +236,24 @@ fn s_91_what_begins_a_negotiation_may_be_of_a_session_that_is_yet_to_come() {
         ("user data", 99, &from_subscriber()),
     ] {
         let verdict = bench.input(&data(session, None, frame));
-        assert_eq!(verdict, Uplink::Drop(DropReason::UnknownSession), "{what}");
+        assert_eq!(verdict, UplinkAction::Drop(DropReason::UnknownSession), "{what}");
     }
 }
 
 #[test]
 fn s_91_before_open_only_ppp_control_passes() {
-    let mut bench = Bench::new();
+    let mut bench = UplinkFixture::new();
     let frame = in_ppp(&[0xff, 3, 0, 0x21], &ipv4([10, 0, 0, 2], [192, 0, 2, 9], 53));
     assert_eq!(
         bench.input(&data(11, None, &frame)),
-        Uplink::Drop(DropReason::NotOpen)
+        UplinkAction::Drop(DropReason::NotOpen)
     );
     assert_eq!(bench.dropped(11, DropReason::NotOpen), 1);
     let lcp = data(11, None, &[0xff, 3, 0xc0, 0x21, 1, 1, 0, 4]);
     let (tunnel, session) = (tunnel_id(4), session_id(11));
     assert_eq!(
         bench.input(&lcp),
-        Uplink::Ppp {
+        UplinkAction::Ppp {
             tunnel,
             session,
             frame: 6..14
@@ -260,7 +263,7 @@ fn s_91_before_open_only_ppp_control_passes() {
 
 #[test]
 fn s_92_frames_without_protocol_or_information_drop() {
-    let mut bench = Bench::new();
+    let mut bench = UplinkFixture::new();
     let frames: [&[u8]; 7] = [
         &[],
         &[0xff, 3],
@@ -273,7 +276,7 @@ fn s_92_frames_without_protocol_or_information_drop() {
     for frame in frames {
         assert_eq!(
             bench.input(&data(10, None, frame)),
-            Uplink::Drop(DropReason::EmptyPpp),
+            UplinkAction::Drop(DropReason::EmptyPpp),
             "{frame:02x?}"
         );
     }
@@ -281,12 +284,12 @@ fn s_92_frames_without_protocol_or_information_drop() {
 
 #[test]
 fn s_93_address_control_and_protocol_may_be_compressed() {
-    let mut bench = Bench::new();
+    let mut bench = UplinkFixture::new();
     let packet = ipv4(SUBSCRIBER, [192, 0, 2, 9], 53);
     let headers: [&[u8]; 4] = [&[0xff, 3, 0, 0x21], &[0, 0x21], &[0x21], &[0xff, 3, 0x21]];
     for header in headers {
         let verdict = bench.input(&data(10, None, &in_ppp(header, &packet)));
-        let Uplink::Packet { packet: range, .. } = verdict else {
+        let UplinkAction::Packet { packet: range, .. } = verdict else {
             panic!("{header:02x?}: {verdict:?}")
         };
         assert_eq!(range, 6 + header.len()..6 + header.len() + packet.len());
@@ -294,14 +297,14 @@ fn s_93_address_control_and_protocol_may_be_compressed() {
 }
 
 #[test]
-fn s_94_an_even_protocol_goes_to_the_control_side_like_any_unknown() {
-    let mut bench = Bench::new();
+fn s_94_even_protocol_number_goes_to_the_control_plane() {
+    let mut bench = UplinkFixture::new();
     let (tunnel, session) = (tunnel_id(4), session_id(10));
     for frame in [[0xff, 3, 0x00, 0x20, 1], [0xff, 3, 0x80, 0x99, 1]] {
         let verdict = bench.input(&data(10, None, &frame));
         assert_eq!(
             verdict,
-            Uplink::Ppp {
+            UplinkAction::Ppp {
                 tunnel,
                 session,
                 frame: 6..11
@@ -311,10 +314,10 @@ fn s_94_an_even_protocol_goes_to_the_control_side_like_any_unknown() {
 }
 
 #[test]
-fn s_95_s_96_a_sequenced_session_takes_new_numbers_only() {
-    let mut bench = Bench::new();
+fn s_95_s_96_sequenced_session_drops_old_and_missing_ns() {
+    let mut bench = UplinkFixture::new();
     let frame = in_ppp(&[0xff, 3, 0, 0x21], &ipv4([10, 0, 0, 3], [192, 0, 2, 9], 53));
-    let mut passes = |ns| !matches!(bench.input(&data(12, ns, &frame)), Uplink::Drop(_));
+    let mut passes = |ns| !matches!(bench.input(&data(12, ns, &frame)), UplinkAction::Drop(_));
     assert!(passes(Some(7)) && passes(Some(9)));
     assert!(!passes(Some(8)) && !passes(Some(9)) && !passes(None));
     assert!(passes(Some(10)));
@@ -325,29 +328,32 @@ fn s_95_s_96_a_sequenced_session_takes_new_numbers_only() {
 /// Holdfast uses sequence numbers only if AVP 39 requires them. In other sessions, a LAC may start and stop
 /// sending them at any time.
 #[test]
-fn s_97_numbers_may_stop_where_nobody_required_them() {
-    let mut bench = Bench::new();
+fn s_97_lac_may_stop_sending_ns_if_sequencing_is_not_required() {
+    let mut bench = UplinkFixture::new();
     for ns in [Some(0), Some(1), None, Some(2), None] {
         let verdict = bench.input(&data(10, ns, &from_subscriber()));
-        assert!(matches!(verdict, Uplink::Packet { .. }), "{ns:?}: {verdict:?}");
+        assert!(
+            matches!(verdict, UplinkAction::Packet { .. }),
+            "{ns:?}: {verdict:?}"
+        );
     }
     assert_eq!(
         bench.input(&data(10, Some(1), &from_subscriber())),
-        Uplink::Drop(DropReason::SequenceOld)
+        UplinkAction::Drop(DropReason::SequenceOld)
     );
 }
 
 #[test]
 fn s_98_nr_of_data_is_ignored() {
-    let mut bench = Bench::new();
+    let mut bench = UplinkFixture::new();
     let mut datagram = data(10, Some(0), &from_subscriber());
     datagram[8..10].copy_from_slice(&[0xde, 0xad]);
-    assert!(matches!(bench.input(&datagram), Uplink::Packet { .. }));
+    assert!(matches!(bench.input(&datagram), UplinkAction::Packet { .. }));
 }
 
 #[test]
-fn a_clients_broadcasts_are_dropped_as_normal() {
-    let mut bench = Bench::new();
+fn client_broadcasts_are_counted_as_harmless_link_scope_drops() {
+    let mut bench = UplinkFixture::new();
     let nets = ["224.0.0.0/3", "192.0.2.9/32"].map(|net| net.parse().expect("a prefix"));
     let protected = crate::protect::Protected::new(nets, [], Vec::new());
     bench.table.apply(TableUpdate::Protected(protected.into()));
@@ -361,7 +367,7 @@ fn a_clients_broadcasts_are_dropped_as_normal() {
         let frame = in_ppp(&[0xff, 3, 0, 0x21], &ipv4(source, to, 67));
         assert_eq!(
             bench.input(&data(10, None, &frame)),
-            Uplink::Drop(reason),
+            UplinkAction::Drop(reason),
             "{to:?}"
         );
     }
@@ -369,29 +375,29 @@ fn a_clients_broadcasts_are_dropped_as_normal() {
 
 #[test]
 fn s_99_a_foreign_source_address_drops() {
-    let mut bench = Bench::new();
+    let mut bench = UplinkFixture::new();
     let mut verdict = |session: u16, source: [u8; 4]| {
         let frame = in_ppp(&[0xff, 3, 0, 0x21], &ipv4(source, [192, 0, 2, 9], 53));
         bench.input(&data(session, None, &frame))
     };
     assert_eq!(
         verdict(10, [10, 0, 0, 2]),
-        Uplink::Drop(DropReason::SourceAddress)
+        UplinkAction::Drop(DropReason::SourceAddress)
     );
     assert_eq!(
         verdict(10, [10, 8, 0, 7]),
-        Uplink::Drop(DropReason::SourceAddress)
+        UplinkAction::Drop(DropReason::SourceAddress)
     );
     assert!(
-        matches!(verdict(13, [10, 8, 0, 7]), Uplink::Packet { .. }),
+        matches!(verdict(13, [10, 8, 0, 7]), UplinkAction::Packet { .. }),
         "a prefix behind the subscriber"
     );
     assert_eq!(bench.dropped(10, DropReason::SourceAddress), 2);
 }
 
 #[test]
-fn s_99_of_two_owners_of_a_source_the_more_specific_one_has_it() {
-    let mut bench = Bench::new();
+fn s_99_source_address_belongs_to_the_most_specific_route() {
+    let mut bench = UplinkFixture::new();
     let mut inside = session(4, 14, [10, 8, 0, 7]);
     inside.ipv6 = true;
     inside.routes = vec![
@@ -407,7 +413,10 @@ fn s_99_of_two_owners_of_a_source_the_more_specific_one_has_it() {
             }
             std::net::IpAddr::V6(source) => in_ppp(&[0xff, 3, 0, 0x57], &udp6(source.octets(), FAR, 53)),
         };
-        matches!(bench.input(&data(session, None, &frame)), Uplink::Packet { .. })
+        matches!(
+            bench.input(&data(session, None, &frame)),
+            UplinkAction::Packet { .. }
+        )
     };
     for (source, wide, narrow) in [
         ("10.8.0.7", false, true),
@@ -423,53 +432,62 @@ fn s_99_of_two_owners_of_a_source_the_more_specific_one_has_it() {
 }
 
 #[test]
-fn s_99_ipv6_sources_and_what_link_local_ones_may_say() {
-    let mut bench = Bench::new();
+fn s_99_ipv6_source_check_allows_link_local_dhcpv6_and_rs() {
+    let mut bench = UplinkFixture::new();
     let inside = [0x20, 1, 0x0d, 0xb8, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 1];
     let outside = [0x20, 1, 0x0d, 0xb8, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 1];
     let mut udp = |session: u16, source: [u8; 16], to: [u8; 16], port: u16| {
         let packet = udp6(source, to, port);
         bench.input(&data(session, None, &in_ppp(&[0xff, 3, 0, 0x57], &packet)))
     };
-    assert!(matches!(udp(13, inside, FAR, 53), Uplink::Packet { .. }));
+    assert!(matches!(udp(13, inside, FAR, 53), UplinkAction::Packet { .. }));
     assert!(
-        matches!(udp(13, outside, FAR, 53), Uplink::ForeignSource { .. }),
+        matches!(udp(13, outside, FAR, 53), UplinkAction::ForeignSource { .. }),
         "he is told"
     );
     assert!(
-        matches!(udp(13, LINK_LOCAL, GROUP, 547), Uplink::Ppp { .. }),
+        matches!(udp(13, LINK_LOCAL, GROUP, 547), UplinkAction::Ppp { .. }),
         "DHCPv6"
     );
     assert_eq!(
         udp(10, LINK_LOCAL, GROUP, 547),
-        Uplink::Drop(DropReason::NotOpen),
+        UplinkAction::Drop(DropReason::NotOpen),
         "no IPv6 there"
     );
     for source in [LINK_LOCAL, [0; 16]] {
         let frame = in_ppp(&[0x57], &icmp6(source, GROUP, 133));
-        assert!(matches!(bench.input(&data(13, None, &frame)), Uplink::Ppp { .. }));
+        assert!(matches!(
+            bench.input(&data(13, None, &frame)),
+            UplinkAction::Ppp { .. }
+        ));
     }
     assert_eq!(bench.dropped(13, DropReason::SourceAddress), 1);
 }
 
 #[test]
-fn s_99_the_gateway_on_the_link_answers_whoever_has_the_session() {
-    let mut bench = Bench::new();
+fn s_99_ipv6_gateway_answers_pings_only_from_valid_sources() {
+    let mut bench = UplinkFixture::new();
     let inside = [0x20, 1, 0x0d, 0xb8, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 1];
     let outside = [0x20, 1, 0x0d, 0xb8, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 1];
     let subscriber = [0xfe, 0x80, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 9];
     let mut ping = |source, to| bench.input(&data(13, None, &in_ppp(&[0x57], &icmp6(source, to, 128))));
     for source in [subscriber, inside] {
         let verdict = ping(source, LINK_LOCAL);
-        assert!(matches!(verdict, Uplink::Echo { .. }), "{verdict:?}");
+        assert!(matches!(verdict, UplinkAction::Echo { .. }), "{verdict:?}");
     }
-    assert_eq!(ping(outside, LINK_LOCAL), Uplink::Drop(DropReason::SourceAddress));
-    assert_eq!(ping(LINK_LOCAL, subscriber), Uplink::Drop(DropReason::LinkScope));
+    assert_eq!(
+        ping(outside, LINK_LOCAL),
+        UplinkAction::Drop(DropReason::SourceAddress)
+    );
+    assert_eq!(
+        ping(LINK_LOCAL, subscriber),
+        UplinkAction::Drop(DropReason::LinkScope)
+    );
 }
 
 #[test]
-fn ipv6_of_the_link_alone_never_reaches_the_core() {
-    let mut bench = Bench::new();
+fn link_scope_ipv6_never_reaches_the_core() {
+    let mut bench = UplinkFixture::new();
     let inside = [0x20, 1, 0x0d, 0xb8, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 1];
     let other = [0x20, 1, 0x0d, 0xb8, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 1];
     let cases = [
@@ -484,13 +502,13 @@ fn ipv6_of_the_link_alone_never_reaches_the_core() {
     for (source, to, what) in cases {
         let frame = in_ppp(&[0x57], &udp6(source, to, 53));
         let verdict = bench.input(&data(13, None, &frame));
-        assert_eq!(verdict, Uplink::Drop(DropReason::LinkScope), "{what}");
+        assert_eq!(verdict, UplinkAction::Drop(DropReason::LinkScope), "{what}");
     }
 }
 
 #[test]
 fn s_139_a_subscriber_is_neither_router_nor_dhcpv6_server() {
-    let mut bench = Bench::new();
+    let mut bench = UplinkFixture::new();
     let inside = [0x20, 1, 0x0d, 0xb8, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 1];
     for packet in [
         icmp6(LINK_LOCAL, GROUP, 134),
@@ -500,7 +518,7 @@ fn s_139_a_subscriber_is_neither_router_nor_dhcpv6_server() {
         udp6(inside, FAR, 546),
     ] {
         let verdict = bench.input(&data(13, None, &in_ppp(&[0x57], &packet)));
-        assert_eq!(verdict, Uplink::Drop(DropReason::Guard));
+        assert_eq!(verdict, UplinkAction::Drop(DropReason::Guard));
     }
 }
 
@@ -524,51 +542,54 @@ fn icmp6(source: [u8; 16], to: [u8; 16], kind: u8) -> Vec<u8> {
 
 #[test]
 fn the_ppp_protocol_and_the_ip_version_must_agree() {
-    let mut bench = Bench::new();
+    let mut bench = UplinkFixture::new();
     let frame = in_ppp(&[0x57], &ipv4(SUBSCRIBER, [192, 0, 2, 9], 53));
     assert_eq!(
         bench.input(&data(10, None, &frame)),
-        Uplink::Drop(DropReason::MalformedIp)
+        UplinkAction::Drop(DropReason::MalformedIp)
     );
     assert_eq!(
         bench.input(&data(10, None, &[0x21, 0x45, 0, 0])),
-        Uplink::Drop(DropReason::MalformedIp)
+        UplinkAction::Drop(DropReason::MalformedIp)
     );
 }
 
 #[test]
-fn s_100_nothing_goes_to_a_tunnel_endpoint_from_inside() {
-    let mut bench = Bench::new();
+fn s_100_subscriber_packets_to_a_tunnel_endpoint_are_dropped() {
+    let mut bench = UplinkFixture::new();
     let to = |destination: [u8; 4], port: u16| {
         data(10, None, &in_ppp(&[0x21], &ipv4(SUBSCRIBER, destination, port)))
     };
     assert_eq!(
         bench.input(&to(ENDPOINT, 1701)),
-        Uplink::Drop(DropReason::Recursion)
+        UplinkAction::Drop(DropReason::Recursion)
     );
     assert_eq!(
         bench.input(&to(ENDPOINT, 53)),
-        Uplink::Drop(DropReason::Recursion)
+        UplinkAction::Drop(DropReason::Recursion)
     );
     assert_eq!(bench.dropped(10, DropReason::Recursion), 2);
     assert!(
-        matches!(bench.input(&to([192, 0, 2, 9], 1701)), Uplink::Packet { .. }),
+        matches!(
+            bench.input(&to([192, 0, 2, 9], 1701)),
+            UplinkAction::Packet { .. }
+        ),
         "somebody else's LNS"
     );
     bench.policy.own_address = ENDPOINT.into();
     assert_eq!(
         bench.input(&to(ENDPOINT, 1701)),
-        Uplink::Drop(DropReason::Recursion)
+        UplinkAction::Drop(DropReason::Recursion)
     );
     assert!(
-        matches!(bench.input(&to(ENDPOINT, 53)), Uplink::Packet { .. }),
+        matches!(bench.input(&to(ENDPOINT, 53)), UplinkAction::Packet { .. }),
         "it is our address inside too"
     );
 }
 
 #[test]
-fn without_a_tun_pings_to_our_own_address_are_for_us_and_the_rest_drops() {
-    let mut bench = Bench::new();
+fn without_a_tun_only_pings_to_the_node_are_answered() {
+    let mut bench = UplinkFixture::new();
     bench.policy.has_tun = false;
     let ping = |destination: [u8; 4]| {
         let mut packet = Vec::new();
@@ -578,16 +599,18 @@ fn without_a_tun_pings_to_our_own_address_are_for_us_and_the_rest_drops() {
             .expect("a vector takes it");
         data(10, None, &in_ppp(&[0xff, 3, 0, 0x21], &packet))
     };
-    assert!(matches!(bench.input(&ping(OWN.octets())), Uplink::Echo { packet, .. } if packet == (10..46)));
+    assert!(
+        matches!(bench.input(&ping(OWN.octets())), UplinkAction::Echo { packet, .. } if packet == (10..46))
+    );
     assert_eq!(
         bench.input(&ping([192, 0, 2, 9])),
-        Uplink::Drop(DropReason::NoTun)
+        UplinkAction::Drop(DropReason::NoTun)
     );
 }
 
 #[test]
-fn the_mss_of_a_subscribers_syn_is_clamped_where_the_session_says_so() {
-    let mut bench = Bench::new();
+fn upstream_syn_has_its_mss_clamped_if_enabled() {
+    let mut bench = UplinkFixture::new();
     let mut packet = Vec::new();
     PacketBuilder::ipv4(SUBSCRIBER, [192, 0, 2, 9], 64)
         .tcp(4000, 80, 1, 65000)
@@ -596,7 +619,7 @@ fn the_mss_of_a_subscribers_syn_is_clamped_where_the_session_says_so() {
         .expect("it fits")
         .write(&mut packet, &[])
         .expect("a vector takes it");
-    let mss_after = |bench: &mut Bench| {
+    let mss_after = |bench: &mut UplinkFixture| {
         let mut datagram = data(10, None, &in_ppp(&[0x21], &packet));
         classify(&mut bench.table, &bench.policy, peer(), &mut datagram, 5);
         let at = datagram.len() - 2;
@@ -611,9 +634,9 @@ fn the_mss_of_a_subscribers_syn_is_clamped_where_the_session_says_so() {
 
 proptest! {
     #[test]
-    fn nothing_a_lac_sends_panics(session in 10u16..14, frame in prop::collection::vec(any::<u8>(), 0..96),
+    fn arbitrary_frames_from_a_lac_cause_no_panic(session in 10u16..14, frame in prop::collection::vec(any::<u8>(), 0..96),
                                   header in prop::sample::select(vec![&[0x21u8, 0x45, 0, 0, 20][..], &[0x21], &[0x57, 0x60], &[]])) {
-        let mut bench = Bench::new();
+        let mut bench = UplinkFixture::new();
         let frame = [header, &frame[..]].concat();
         bench.input(&data(session, Some(0), &frame));
         bench.policy.has_tun = false;
@@ -621,13 +644,13 @@ proptest! {
     }
 
     #[test]
-    fn a_packet_of_the_subscriber_is_never_longer_than_what_came(rest in prop::collection::vec(any::<u8>(), 8..64)) {
-        let mut bench = Bench::new();
+    fn inner_packet_never_extends_beyond_the_datagram(rest in prop::collection::vec(any::<u8>(), 8..64)) {
+        let mut bench = UplinkFixture::new();
         let mut packet = ipv4(SUBSCRIBER, [192, 0, 2, 9], 53);
         packet[2..10].copy_from_slice(&rest[..8]);
         packet.extend_from_slice(&rest[8..]);
         let datagram = data(10, None, &in_ppp(&[0x21], &packet));
-        if let Uplink::Packet { packet, .. } = bench.input(&datagram) {
+        if let UplinkAction::Packet { packet, .. } = bench.input(&datagram) {
             prop_assert!(packet.start == 7 && packet.end <= datagram.len());
         }
     }
@@ -644,10 +667,10 @@ fn lcp_echo(code: u8, magic: u32) -> Vec<u8> {
 }
 
 #[test]
-fn an_echo_on_an_open_link_is_for_no_actor() {
-    let mut bench = Bench::new();
+fn lcp_echo_on_an_open_link_is_answered_without_the_actor() {
+    let mut bench = UplinkFixture::new();
     let index = bench.table.find_session(4, 10).expect("it exists");
-    let answered = |packet| Uplink::LcpEcho {
+    let answered = |packet| UplinkAction::LcpEcho {
         session: index,
         packet,
     };
@@ -663,7 +686,7 @@ fn an_echo_on_an_open_link_is_for_no_actor() {
 
 #[test]
 fn other_echoes_are_for_the_actor() {
-    let mut bench = Bench::new();
+    let mut bench = UplinkFixture::new();
     let request = lcp_echo(9, 9);
     let cases = [
         ("not open", data(11, None, &request)),
@@ -674,6 +697,9 @@ fn other_echoes_are_for_the_actor() {
         ("too short for a magic number", data(10, None, &request[..10])),
     ];
     for (what, datagram) in cases {
-        assert!(matches!(bench.input(&datagram), Uplink::Ppp { .. }), "{what}");
+        assert!(
+            matches!(bench.input(&datagram), UplinkAction::Ppp { .. }),
+            "{what}"
+        );
     }
 }

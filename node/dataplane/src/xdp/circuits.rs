@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::net::IpAddr;
 
-use super::Change;
-use super::flow_entry::{CARRIES_TAG, ETHERNET, Ways};
+use super::MapUpdate;
+use super::flow_entry::{CARRIES_TAG, ETHERNET, FlowEntryPair};
 use crate::ethernet::{Circuit, StaticKey, Vlan};
 use crate::path_mtu;
 use crate::table::{ForwardingTable, Session};
@@ -40,7 +40,12 @@ impl Circuits {
 
     /// Adds the Ethernet fields to a session's flow entries if it is a pseudowire. Returns `None` if the
     /// session must use the slow path.
-    pub fn complete(&self, table: &ForwardingTable, session: &Session, mut ways: Ways) -> Option<Ways> {
+    pub fn complete(
+        &self,
+        table: &ForwardingTable,
+        session: &Session,
+        mut ways: FlowEntryPair,
+    ) -> Option<FlowEntryPair> {
         let tunnel = table.tunnel_of(session);
         let Some(circuit) = table.circuits().get((tunnel.id, session.id)) else {
             return Some(ways);
@@ -59,7 +64,7 @@ impl Circuits {
         for way in &mut ways.both {
             way.inner = (number as u32).to_ne_bytes();
             way.filters = attachment.vlan.map_or(0, Vlan::get);
-            way.mtu = path_mtu::room(tunnel.shared.path_mtu(), headers as u16);
+            way.mtu = path_mtu::inner_mtu(tunnel.shared.path_mtu(), headers as u16);
             way.traits |= ETHERNET | if carries_tag { CARRIES_TAG } else { 0 };
         }
         match circuit.entry.fixed {
@@ -71,23 +76,23 @@ impl Circuits {
     }
 
     /// Adds the map keys for a pseudowire whose slots have just been written.
-    pub fn name(&mut self, circuit: &Circuit, ways: &Ways, changes: &mut Vec<Change>) {
+    pub fn name(&mut self, circuit: &Circuit, ways: &FlowEntryPair, changes: &mut Vec<MapUpdate>) {
         let (down, pair) = (&ways.both[1], ways.pair());
         let vlan = CircuitKey::Vlan(u32::from_ne_bytes(down.inner) << 16 | u32::from(down.filters));
         let peer = circuit.entry.fixed.map(|key| (peer_key(key), pair * 2));
         for (key, slot) in peer.into_iter().chain([(vlan, pair * 2 + 1)]) {
             self.named.insert(key, slot);
             self.keys.entry(pair).or_default().push(key);
-            changes.push(Change::Circuit(key, Some(slot)));
+            changes.push(MapUpdate::Circuit(key, Some(slot)));
         }
     }
 
     /// Removes the keys that still point to a pair of slots.
-    pub fn forget(&mut self, pair: u32, changes: &mut Vec<Change>) {
+    pub fn forget(&mut self, pair: u32, changes: &mut Vec<MapUpdate>) {
         for key in self.keys.remove(&pair).unwrap_or_default() {
             if self.named.get(&key).is_some_and(|slot| slot / 2 == pair) {
                 self.named.remove(&key);
-                changes.push(Change::Circuit(key, None));
+                changes.push(MapUpdate::Circuit(key, None));
             }
         }
     }

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 
 use ipnet::IpNet;
 
-use super::Change;
+use super::MapUpdate;
 use super::flow_entry::FILTERS_MAX;
 use crate::filter::rule::{ACK, End, RST, SYN};
 use crate::filter::{Action, Direction, Filter, FilterSet, Rule};
@@ -20,8 +20,8 @@ pub const LISTS_MAX: u32 = 2048;
 /// Port value for packets without ports.
 const NO_PORT: u32 = 65_536;
 
-const PASSES: u8 = 254;
-const GOES_UP: u8 = 255;
+const PERMIT: u8 = 254;
+const TO_SLOW_PATH: u8 = 255;
 
 /// One filter rule as the XDP program reads it. Mirrors `struct rule` of `node/bpf/fast.h`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,15 +54,15 @@ const ANY: XdpRule = XdpRule {
     any_flag: 0,
     not_near: 0,
     not_far: 0,
-    then: GOES_UP,
+    then: TO_SLOW_PATH,
 };
 
-/// A compiled rule list. Mirrors `struct list` of the XDP program.
-pub type List = [XdpRule; RULES_MAX];
+/// A compiled rule list. Mirrors `struct rule_list` of the XDP program.
+pub type RuleList = [XdpRule; RULES_MAX];
 
 /// Allocates rule lists and tracks which filter sets use them.
 #[derive(Debug, Default)]
-pub(super) struct Lists {
+pub(super) struct RuleLists {
     /// The list index for each combination of filter set, direction and address family.
     known: HashMap<u32, u32>,
     unused: Vec<u32>,
@@ -70,9 +70,9 @@ pub(super) struct Lists {
     drawn: u32,
 }
 
-impl Lists {
+impl RuleLists {
     /// Compiles `set` and replaces the lists of filter set `number`.
-    pub fn replace(&mut self, number: u16, set: &FilterSet, changes: &mut Vec<Change>) {
+    pub fn replace(&mut self, number: u16, set: &FilterSet, changes: &mut Vec<MapUpdate>) {
         if number >= FILTERS_MAX {
             return;
         }
@@ -84,16 +84,16 @@ impl Lists {
         ]) {
             let key = u32::from(number) * 4 + at;
             let list = compile(set, direction, v6);
-            let drawn = list.and_then(|list| Some((self.draw()?, list)));
+            let drawn = list.and_then(|list| Some((self.allocate()?, list)));
             let slot = drawn.as_ref().map_or(0, |(slot, _)| *slot);
-            changes.extend(drawn.map(|(slot, list)| Change::List(slot, list)));
-            changes.push(Change::Filters(key, slot));
+            changes.extend(drawn.map(|(slot, list)| MapUpdate::List(slot, list)));
+            changes.push(MapUpdate::Filters(key, slot));
             let before = self.known.insert(key, slot);
-            changes.extend(before.filter(|before| *before != 0).map(Change::RetireList));
+            changes.extend(before.filter(|before| *before != 0).map(MapUpdate::RetireList));
         }
     }
 
-    fn draw(&mut self) -> Option<u32> {
+    fn allocate(&mut self) -> Option<u32> {
         self.unused.pop().or_else(|| {
             let is_there = self.drawn + 1 < LISTS_MAX;
             self.drawn += u32::from(is_there);
@@ -109,7 +109,7 @@ impl Lists {
 
 /// Compiles a filter set for one direction and address family. Returns `None` if all packets must use the
 /// slow path.
-fn compile(set: &FilterSet, direction: Direction, v6: bool) -> Option<Box<List>> {
+fn compile(set: &FilterSet, direction: Direction, v6: bool) -> Option<Box<RuleList>> {
     let FilterSet::Filters(filters) = set else {
         return None;
     };
@@ -118,7 +118,7 @@ fn compile(set: &FilterSet, direction: Direction, v6: bool) -> Option<Box<List>>
         append(&mut entries, filter, direction, v6)?;
     }
     // A packet that reaches this rule has passed all filters.
-    entries.push(XdpRule { then: PASSES, ..ANY });
+    entries.push(XdpRule { then: PERMIT, ..ANY });
     let mut list = Box::new([ANY; RULES_MAX]);
     list.get_mut(..entries.len())?.copy_from_slice(&entries);
     Some(list)
@@ -136,9 +136,9 @@ fn append(entries: &mut Vec<XdpRule>, filter: &Filter, direction: Direction, v6:
     if last.action == Action::Permit {
         entries.push(ANY);
     }
-    let next = u8::try_from(entries.len()).ok().filter(|next| *next < PASSES)?;
+    let next = u8::try_from(entries.len()).ok().filter(|next| *next < PERMIT)?;
     for entry in &mut entries[start..] {
-        if entry.then == PASSES {
+        if entry.then == PERMIT {
             entry.then = next;
         }
     }
@@ -178,7 +178,7 @@ fn translate(rule: &Rule, direction: Direction, v6: bool) -> Option<Vec<XdpRule>
         any_flag: if options.established { ACK | RST } else { 0 },
         not_near: not_near.into(),
         not_far: not_far.into(),
-        then: if passes { PASSES } else { GOES_UP },
+        then: if passes { PERMIT } else { TO_SLOW_PATH },
         ..ANY
     };
     let has_ports = !(near.ports.is_empty() && far.ports.is_empty());

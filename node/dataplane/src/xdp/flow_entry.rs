@@ -9,7 +9,7 @@ use holdfast_protocol::v3::{Format, Transport};
 
 use crate::ip::UDP;
 use crate::ipsec::Protection;
-use crate::rate::{Limit, Membership, Tariff};
+use crate::rate::{Limit, Membership, XdpRateLimit};
 use crate::table::{ForwardingTable, Session};
 use crate::{Encapsulation, header, path_mtu};
 
@@ -28,12 +28,12 @@ pub(super) const CARRIES_TAG: u8 = 128;
 /// Only filter set IDs below this limit have rules in the kernel. Sessions with higher IDs use the slow path.
 pub const FILTERS_MAX: u16 = 1024;
 
-/// Flag in [`FlowEntry::burst`]: the session belongs to an aggregate ([`Ways::membership`]).
+/// Flag in [`FlowEntry::burst`]: the session belongs to an aggregate ([`FlowEntryPair::membership`]).
 const IS_MEMBER: u32 = 1 << 31;
 /// Flag in [`FlowEntry::burst`]: the session is policed, not shaped. See [`crate::rate::Limits::policing`].
 const IS_POLICED: u32 = 1 << 30;
 
-/// One direction of a session, upstream or downstream. Mirrors `struct way` of `node/bpf/fast.h`. Addresses, ports and
+/// One direction of a session, upstream or downstream. Mirrors `struct flow_entry` of `node/bpf/fast.h`. Addresses, ports and
 /// IDs are in network byte order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[repr(C)]
@@ -59,25 +59,25 @@ pub struct FlowEntry {
     pub session: u32,
     /// Flags such as [`IPV6`].
     pub traits: u8,
-    /// The `shift` of the [`Tariff`] in the lower six bits. Above them, in L2TPv3, how many words of [`Extras`] follow the
-    /// Session ID in this direction.
+    /// The `shift` of the [`XdpRateLimit`] in the lower six bits. Above them, in L2TPv3, how many words of
+    /// [`V3HeaderFields`] follow the Session ID in this direction.
     pub shift_and_words: u8,
-    /// See [`Tariff`].
+    /// See [`XdpRateLimit`].
     pub overhead: [u8; 2],
     /// Packet and byte counters. Only the XDP program writes them.
     pub counted: [u64; 2],
-    /// See [`crate::counters::FastSlot::until`].
+    /// See [`crate::counters::XdpSlot::until`].
     pub until: u64,
-    /// See [`Tariff`].
+    /// See [`XdpRateLimit`].
     pub price: u32,
-    /// See [`Tariff`]. The highest bits are [`IS_MEMBER`] and [`IS_POLICED`].
+    /// See [`XdpRateLimit`]. The highest bits are [`IS_MEMBER`] and [`IS_POLICED`].
     pub burst: u32,
 }
 
 /// The outer IPv6 addresses of a tunnel, with their partial checksum.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[repr(C)]
-pub struct Ends6 {
+pub struct Ipv6Endpoints {
     /// The LAC's address.
     pub lac: [u8; 16],
     /// The local address.
@@ -89,27 +89,27 @@ pub struct Ends6 {
 /// The cookie and the sublayer of an L2TPv3 session, upstream and then downstream, as they are on the wire.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[repr(C)]
-pub struct Extras(pub [[u8; 12]; 2]);
+pub struct V3HeaderFields(pub [[u8; 12]; 2]);
 
 /// The flow entries of a session: upstream, then downstream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Ways {
+pub struct FlowEntryPair {
     /// The upstream and the downstream entry, in slot order.
     pub both: [FlowEntry; 2],
     /// Present only with [`OUTER6`].
-    pub ends: Option<Ends6>,
+    pub ends: Option<Ipv6Endpoints>,
     /// Present only if either direction has a cookie or a sublayer.
-    pub extras: Option<Extras>,
+    pub extras: Option<V3HeaderFields>,
     /// The session's aggregates.
     pub membership: Membership,
     /// The local ID of the session's tunnel.
     pub tunnel: u16,
 }
 
-impl Ways {
+impl FlowEntryPair {
     /// Builds the flow entries of a session, or returns `None` if it must use the slow path. `port` is the
     /// listen port. [`super::circuits::Circuits::complete`] adds the fields of an Ethernet pseudowire.
-    pub(super) fn of(table: &ForwardingTable, session: &Session, port: u16) -> Option<Self> {
+    pub(super) fn for_session(table: &ForwardingTable, session: &Session, port: u16) -> Option<Self> {
         let onward = session.shared.onward();
         let is_subscriber = !session.shared.is_line() || table.is_ethernet(session);
         let is_plain = session.open && is_subscriber && session.filters < FILTERS_MAX;
@@ -121,7 +121,7 @@ impl Ways {
         if ![port, 0].contains(&local.port()) || local.ip().is_unspecified() {
             return None;
         }
-        let (outside, ends) = outside(tunnel.peer, local)?;
+        let (outside, ends) = outer_header_fields(tunnel.peer, local)?;
         let entry = FlowEntry {
             lac_port: tunnel.peer.port().to_be_bytes(),
             ..outside
@@ -134,7 +134,7 @@ impl Ways {
                 (
                     wire.peer_id,
                     [up, down],
-                    (up + down > 0).then_some(Extras([from, to])),
+                    (up + down > 0).then_some(V3HeaderFields([from, to])),
                     VERSION_3,
                 )
             }
@@ -144,8 +144,8 @@ impl Ways {
             | (u32::from(session.shared.buckets.is_policed()) * IS_POLICED);
         let ways = |entry| {
             let (up, down) = (
-                held_to(entry, session.up_limit())?,
-                held_to(entry, session.down_limit())?,
+                with_rate_limit(entry, session.up_limit())?,
+                with_rate_limit(entry, session.down_limit())?,
             );
             let both = [
                 (up, key((tunnel.id, session.id)), words[0]),
@@ -167,7 +167,7 @@ impl Ways {
             })
         };
         if let Some(to) = onward {
-            let room = path_mtu::room(tunnel.shared.path_mtu(), path_mtu::overhead(&tunnel.peer));
+            let room = path_mtu::inner_mtu(tunnel.shared.path_mtu(), path_mtu::overhead(&tunnel.peer));
             let onward = FlowEntry {
                 inner: key(to).to_be_bytes(),
                 mtu: room.saturating_add(path_mtu::PPP_HEADER as u16),
@@ -196,7 +196,7 @@ impl Ways {
     }
 
     /// Assigns the entries to the slot pair `pair`.
-    pub(super) fn at(mut self, pair: u32) -> Self {
+    pub(super) fn with_pair(mut self, pair: u32) -> Self {
         for entry in &mut self.both {
             entry.session = pair;
         }
@@ -210,9 +210,9 @@ impl Ways {
 }
 
 /// Adds a rate limit to `entry`. Returns `None` if the XDP program cannot represent the limit.
-fn held_to(entry: FlowEntry, limit: Option<Limit>) -> Option<FlowEntry> {
+fn with_rate_limit(entry: FlowEntry, limit: Option<Limit>) -> Option<FlowEntry> {
     let Some(limit) = limit else { return Some(entry) };
-    let Tariff {
+    let XdpRateLimit {
         price,
         shift,
         burst,
@@ -235,7 +235,7 @@ fn extra_words(format: Format) -> (u8, [u8; 12]) {
     (cookie.len() as u8 / 4 + u8::from(format.sublayer), bytes)
 }
 
-fn outside(lac: SocketAddr, lns: SocketAddr) -> Option<(FlowEntry, Option<Ends6>)> {
+fn outer_header_fields(lac: SocketAddr, lns: SocketAddr) -> Option<(FlowEntry, Option<Ipv6Endpoints>)> {
     let (protocol, traits) = match header::transport(&lac) {
         Transport::Udp => (UDP, 0),
         Transport::Ip => (IP_PROTOCOL, OVER_IP),
@@ -261,7 +261,7 @@ fn outside(lac: SocketAddr, lns: SocketAddr) -> Option<(FlowEntry, Option<Ends6>
                 traits: traits | OUTER6,
                 ..FlowEntry::default()
             };
-            Some((entry, Some(Ends6 { lac, lns, sum })))
+            Some((entry, Some(Ipv6Endpoints { lac, lns, sum })))
         }
         _ => None,
     }

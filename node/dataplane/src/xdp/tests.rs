@@ -9,7 +9,7 @@ use crate::samples::entries::{session, session_id, tunnel, tunnel_id};
 /// A model of the kernel's maps.
 #[derive(Debug, Default)]
 struct Maps {
-    ways: HashMap<u32, Ways>,
+    ways: HashMap<u32, FlowEntryPair>,
     ids: HashMap<[u8; 4], u32>,
     addresses: HashMap<Ipv4Addr, u32>,
     prefixes: HashMap<IpNet, u32>,
@@ -27,26 +27,29 @@ fn set<K: std::hash::Hash + Eq>(map: &mut HashMap<K, u32>, key: K, slot: Option<
 impl Maps {
     /// Applies one update. Checks that every key points to a written slot, and that no slot is modified while
     /// in use.
-    fn carry_out(&mut self, change: Change) -> Option<u32> {
+    fn apply(&mut self, change: MapUpdate) -> Option<u32> {
         match change {
-            Change::Write(ways, _) => {
-                assert!(!self.names(ways.pair()), "a slot is written while it has names");
+            MapUpdate::Write(ways, _) => {
+                assert!(
+                    !self.is_referenced(ways.pair()),
+                    "a slot is written while it has names"
+                );
                 self.ways.insert(ways.pair(), *ways);
             }
-            Change::Ids(ids, slot) => set(&mut self.ids, ids, slot),
-            Change::Address(address, slot) => set(&mut self.addresses, address, slot),
-            Change::Prefix(prefix, slot) => set(&mut self.prefixes, prefix, slot),
-            Change::Retire(pair, _) => {
-                assert!(!self.names(pair), "a slot is retired while it has names");
+            MapUpdate::Ids(ids, slot) => set(&mut self.ids, ids, slot),
+            MapUpdate::Address(address, slot) => set(&mut self.addresses, address, slot),
+            MapUpdate::Prefix(prefix, slot) => set(&mut self.prefixes, prefix, slot),
+            MapUpdate::Retire(pair, _) => {
+                assert!(!self.is_referenced(pair), "a slot is retired while it has names");
                 return Some(pair);
             }
-            Change::Circuit(..)
-            | Change::Protected(_)
-            | Change::List(..)
-            | Change::Filters(..)
-            | Change::RetireList(_) => {}
+            MapUpdate::Circuit(..)
+            | MapUpdate::Protected(_)
+            | MapUpdate::List(..)
+            | MapUpdate::Filters(..)
+            | MapUpdate::RetireList(_) => {}
         }
-        for slot in self.slots().filter(|slot| *slot != SLOW) {
+        for slot in self.slots().filter(|slot| *slot != SLOW_PATH) {
             assert!(self.ways.contains_key(&(slot / 2)));
         }
         None
@@ -57,7 +60,7 @@ impl Maps {
         names.chain(self.prefixes.values()).copied()
     }
 
-    fn names(&self, pair: u32) -> bool {
+    fn is_referenced(&self, pair: u32) -> bool {
         self.slots().any(|slot| slot / 2 == pair)
     }
 
@@ -80,7 +83,7 @@ impl Maps {
             .into_iter()
             .flatten();
         slots
-            .filter(|slot| *slot != SLOW)
+            .filter(|slot| *slot != SLOW_PATH)
             .map(|slot| self.ways[&(slot / 2)].both[0].ids)
     }
 }
@@ -111,7 +114,7 @@ fn update() -> impl Strategy<Value = TableUpdate> {
         1 => (4_u16..6).prop_map(|id| TableUpdate::RemoveTunnel(tunnel_id(id))),
         3 => (4_u16..6).prop_map(|id| TableUpdate::Tunnel(tunnel(id))),
         1 => prop::collection::vec(prop::sample::select(addresses().to_vec()), 0..3).prop_map(|ours| {
-            TableUpdate::Protected(Arc::new(Protected::new(ours.into_iter().map(host), [], Vec::new())))
+            TableUpdate::Protected(Arc::new(Protected::new(ours.into_iter().map(host_prefix), [], Vec::new())))
         }),
         1 => ids().prop_map(|(tunnel, id)| {
             TableUpdate::Onward((tunnel_id(tunnel), session_id(id)), Some((tunnel_id(9), session_id(9))))
@@ -119,16 +122,16 @@ fn update() -> impl Strategy<Value = TableUpdate> {
     ]
 }
 
-fn plan() -> Plan {
-    Plan::new(
+fn plan() -> XdpPlanner {
+    XdpPlanner::new(
         &["0.0.0.0:1701".parse().expect("an address")],
         Capacity::new(1_000),
     )
 }
 
 #[test]
-fn a_session_that_found_no_room_is_counted_and_gets_the_next_free_place() {
-    let mut plan = Plan {
+fn session_above_capacity_is_counted_and_gets_the_next_free_slot() {
+    let mut plan = XdpPlanner {
         capacity: Capacity::new(2),
         ..plan()
     };
@@ -141,8 +144,7 @@ fn a_session_that_found_no_room_is_counted_and_gets_the_next_free_place() {
     for id in [3, 1] {
         plan.apply(TableUpdate::RemoveSession(tunnel_id(4), session_id(id)));
     }
-    let is_last =
-        |change: &Change| matches!(change, Change::Address(address, Some(_)) if address.octets()[3] == 4);
+    let is_last = |change: &MapUpdate| matches!(change, MapUpdate::Address(address, Some(_)) if address.octets()[3] == 4);
     assert!(plan.take_waiting(10).iter().any(is_last));
     assert_eq!((plan.taken(), plan.overflows(), plan.waiting.len()), (2, 2, 0));
 }
@@ -153,13 +155,13 @@ fn addresses() -> [Ipv4Addr; 4] {
 }
 
 /// Returns the table index of the session that has `address`, unless it is a host address.
-fn holder(plan: &Plan, address: Ipv4Addr) -> Option<u32> {
-    let is_ours = plan.ours.contains(&host(address));
+fn holder(plan: &XdpPlanner, address: Ipv4Addr) -> Option<u32> {
+    let is_ours = plan.ours.contains(&host_prefix(address));
     plan.table.route(address.into()).filter(|_| !is_ours)
 }
 
 /// Returns the local IDs of the session that has each test address.
-fn holders(plan: &Plan) -> [Option<[u8; 4]>; 4] {
+fn holders(plan: &XdpPlanner) -> [Option<[u8; 4]>; 4] {
     addresses().map(|address| {
         let session = plan.table.session(holder(plan, address)?);
         Some(key((plan.table.tunnel_of(session).id, session.id)).to_be_bytes())
@@ -167,25 +169,25 @@ fn holders(plan: &Plan) -> [Option<[u8; 4]>; 4] {
 }
 
 /// Checks that every map key points to the right session.
-fn check(plan: &Plan, maps: &Maps) -> Result<(), TestCaseError> {
+fn check(plan: &XdpPlanner, maps: &Maps) -> Result<(), TestCaseError> {
     for address in addresses() {
         let expected = holder(plan, address).and_then(|index| plan.slot_of(index));
-        prop_assert_eq!(maps.find(address).filter(|slot| *slot != SLOW), expected);
+        prop_assert_eq!(maps.find(address).filter(|slot| *slot != SLOW_PATH), expected);
     }
     for session in (4..6).flat_map(|tunnel| plan.table.sessions_of(tunnel)) {
         let ids = (plan.table.tunnel_of(session).id, session.id);
         let pair = maps.ids.get(&key(ids).to_be_bytes()).map(|slot| slot / 2);
-        let ways = Ways::of(&plan.table, session, plan.port);
+        let ways = FlowEntryPair::for_session(&plan.table, session, plan.port);
         let expected = ways.filter(|_| !plan.left_out.contains(&ids));
         prop_assert_eq!(
             pair.map(|pair| maps.ways[&pair]),
-            expected.map(|ways| ways.at(pair.unwrap_or(0)))
+            expected.map(|ways| ways.with_pair(pair.unwrap_or(0)))
         );
     }
     let prefixes = maps.prefixes.iter();
     for (prefix, slot) in prefixes.filter(|(prefix, _)| matches!(prefix, IpNet::V6(_))) {
         let index = plan.table.routes().holder(*prefix);
-        let expected = index.map(|index| plan.slot_of(index).unwrap_or(SLOW));
+        let expected = index.map(|index| plan.slot_of(index).unwrap_or(SLOW_PATH));
         prop_assert_eq!(Some(*slot), expected);
     }
     Ok(())
@@ -193,7 +195,7 @@ fn check(plan: &Plan, maps: &Maps) -> Result<(), TestCaseError> {
 
 proptest! {
     #[test]
-    fn names_lead_to_who_has_them_and_to_nobody_else(
+    fn map_keys_never_point_to_the_wrong_session(
         updates in prop::collection::vec(update(), 1..60),
         left_out in prop::collection::btree_set((4_u16..6, 10_u16..13), 0..2),
     ) {
@@ -208,7 +210,7 @@ proptest! {
                 changes.extend(plan.leave_out(&left_out));
             }
             for change in changes {
-                if let Some(pair) = maps.carry_out(change) {
+                if let Some(pair) = maps.apply(change) {
                     plan.free(pair);
                 }
                 for (number, address) in addresses().into_iter().enumerate() {
@@ -222,14 +224,14 @@ proptest! {
 }
 
 #[test]
-fn both_ways_of_a_session_with_a_rate_and_of_one_that_is_passed_on() {
+fn flow_entries_of_rate_limited_and_switched_sessions_are_correct() {
     let mut plan = plan();
     plan.apply(TableUpdate::Tunnel(tunnel(4)));
     let mut entry = session(4, 10, [10, 0, 0, 1]);
     entry.limits = Limits::new((0, 0), (8_000_000, 0));
-    let written = |changes: Vec<Change>| {
+    let written = |changes: Vec<MapUpdate>| {
         changes.into_iter().find_map(|change| match change {
-            Change::Write(ways, _) => Some(ways.both),
+            MapUpdate::Write(ways, _) => Some(ways.both),
             _ => None,
         })
     };

@@ -13,7 +13,7 @@ use tar::{Builder, Header};
 
 /// The name, labels and entry point of an image.
 #[derive(Debug)]
-pub struct About<'a> {
+pub struct ImageMetadata<'a> {
     /// The image name with its tag, as used in a pod specification.
     pub name: &'a str,
     pub title: &'a str,
@@ -28,7 +28,7 @@ pub struct About<'a> {
 }
 
 /// Writes the image to `to`.
-pub fn write(to: &Path, about: &About<'_>, layer: &[u8]) -> std::io::Result<()> {
+pub fn write(to: &Path, about: &ImageMetadata<'_>, layer: &[u8]) -> std::io::Result<()> {
     let mut packed = GzEncoder::new(Vec::new(), Compression::best());
     packed.write_all(layer)?;
     let packed = packed.finish()?;
@@ -42,11 +42,12 @@ pub fn write(to: &Path, about: &About<'_>, layer: &[u8]) -> std::io::Result<()> 
     let manifest = manifest.to_string().into_bytes();
     let mut entry = descriptor("application/vnd.oci.image.manifest.v1+json", &manifest);
     entry["annotations"] = json!({
-        "io.containerd.image.name": whole_name(about.name),
+        "io.containerd.image.name": fully_qualified_name(about.name),
         "org.opencontainers.image.ref.name": about.name.rsplit(':').next(),
     });
     let index = json!({ "schemaVersion": 2, "manifests": [entry] });
-    let docker = json!([{ "Config": blob(&config), "RepoTags": [about.name], "Layers": [blob(&packed)] }]);
+    let docker =
+        json!([{ "Config": blob_path(&config), "RepoTags": [about.name], "Layers": [blob_path(&packed)] }]);
     let mut archive = Builder::new(File::create(to)?);
     let mut add = |path: &str, octets: &[u8]| {
         let mut header = Header::new_ustar();
@@ -56,7 +57,7 @@ pub fn write(to: &Path, about: &About<'_>, layer: &[u8]) -> std::io::Result<()> 
         archive.append_data(&mut header, path, octets)
     };
     for octets in [&config, &manifest, &packed] {
-        add(&blob(octets), octets)?;
+        add(&blob_path(octets), octets)?;
     }
     add("index.json", index.to_string().as_bytes())?;
     add("manifest.json", docker.to_string().as_bytes())?;
@@ -65,7 +66,7 @@ pub fn write(to: &Path, about: &About<'_>, layer: &[u8]) -> std::io::Result<()> 
 }
 
 /// Expands a short image name with the registry and namespace under which Kubernetes looks it up.
-fn whole_name(name: &str) -> String {
+fn fully_qualified_name(name: &str) -> String {
     match name.split_once('/') {
         None => format!("docker.io/library/{name}"),
         Some((first, _)) if first.contains(['.', ':']) || first == "localhost" => name.to_owned(),
@@ -73,7 +74,7 @@ fn whole_name(name: &str) -> String {
     }
 }
 
-fn configuration(about: &About<'_>, layer: &str) -> Value {
+fn configuration(about: &ImageMetadata<'_>, layer: &str) -> Value {
     json!({
         "architecture": match std::env::consts::ARCH { "x86_64" => "amd64", "aarch64" => "arm64", other => other },
         "os": "linux",
@@ -108,7 +109,7 @@ fn digest_of(octets: &[u8]) -> String {
     format!("sha256:{hex}")
 }
 
-fn blob(octets: &[u8]) -> String {
+fn blob_path(octets: &[u8]) -> String {
     format!("blobs/{}", digest_of(octets).replace(':', "/"))
 }
 
@@ -117,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn short_names_are_those_of_docker_hub() {
+    fn short_names_expand_to_docker_hub_names() {
         for (name, whole) in [
             ("holdfast:1", "docker.io/library/holdfast:1"),
             ("isp/holdfast:1", "docker.io/isp/holdfast:1"),
@@ -128,7 +129,7 @@ mod tests {
             ("localhost:5000/holdfast:1", "localhost:5000/holdfast:1"),
             ("localhost/holdfast:1", "localhost/holdfast:1"),
         ] {
-            assert_eq!(whole_name(name), whole);
+            assert_eq!(fully_qualified_name(name), whole);
         }
     }
 }

@@ -41,9 +41,9 @@ enum Entry {
 /// The image's files, by path without a leading slash. The tree is built in memory, so setting owners and
 /// capabilities does not require root.
 #[derive(Debug, Default)]
-pub struct Tree(BTreeMap<String, Entry>);
+pub struct FileTree(BTreeMap<String, Entry>);
 
-impl Tree {
+impl FileTree {
     /// Adds a directory with the given mode and owner.
     pub fn folder(&mut self, path: &str, mode: u32, owner: u32) {
         self.add(&format!("{path}/"), Entry::Folder { mode, owner });
@@ -75,7 +75,7 @@ impl Tree {
         );
         let said = run(Command::new("ldd").arg(from))?;
         let mut libraries = Vec::new();
-        for library in said.lines().filter_map(library) {
+        for library in said.lines().filter_map(parse_ldd_line) {
             let name = Path::new(library)
                 .file_name()
                 .unwrap_or_default()
@@ -165,7 +165,7 @@ impl Tree {
 }
 
 /// The path in a line of ldd: `libc.so.6 => /lib/libc.so.6 (0x7f..)`, or `/lib64/ld-linux-x86-64.so.2 (0x7f..)`.
-fn library(line: &str) -> Option<&str> {
+fn parse_ldd_line(line: &str) -> Option<&str> {
     let path = line.split_once("=> ").map_or(line, |(_, path)| path).trim();
     path.split(' ').next().filter(|path| path.starts_with('/'))
 }
@@ -179,22 +179,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_of_ldd() {
+    fn library_paths_are_parsed_from_ldd_output() {
         assert_eq!(
-            library("\tlibc.so.6 => /lib/x86_64-linux-gnu/libc.so.6 (0x7f0)"),
+            parse_ldd_line("\tlibc.so.6 => /lib/x86_64-linux-gnu/libc.so.6 (0x7f0)"),
             Some("/lib/x86_64-linux-gnu/libc.so.6")
         );
         assert_eq!(
-            library("\t/lib64/ld-linux-x86-64.so.2 (0x7f0)"),
+            parse_ldd_line("\t/lib64/ld-linux-x86-64.so.2 (0x7f0)"),
             Some("/lib64/ld-linux-x86-64.so.2")
         );
-        assert_eq!(library("\tlinux-vdso.so.1 (0x7ff)"), None);
+        assert_eq!(parse_ldd_line("\tlinux-vdso.so.1 (0x7ff)"), None);
     }
 
     #[test]
-    fn folders_come_before_what_is_in_them_and_the_same_tree_gives_the_same_octets() {
+    fn archive_is_reproducible_and_lists_directories_first() {
         let tree = || {
-            let mut tree = Tree::default();
+            let mut tree = FileTree::default();
             tree.text("etc/passwd", "root:x:0:0::/:\n");
             tree.folder("var/lib/holdfast", 0o700, USER);
             tree.link("lib64", "usr/lib64");

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::package::licences::Package;
 
 /// Returns the SBOM for the binary's crates and for the `files` copied from the build host.
-pub fn of(libraries: &[Package], files: &[PathBuf]) -> Result<String> {
+pub fn generate(libraries: &[Package], files: &[PathBuf]) -> Result<String> {
     let crates = libraries.iter().map(|library| {
         let (name, version) = (&library.name, &library.version);
         let licence = library.license.as_deref().unwrap_or_default();
@@ -24,10 +24,13 @@ pub fn of(libraries: &[Package], files: &[PathBuf]) -> Result<String> {
             "licenses": [{ "expression": licence.replace('/', " OR ") }],
         })
     });
-    let packages: BTreeSet<String> = files.iter().map(|file| package(file)).collect::<Result<_>>()?;
+    let packages: BTreeSet<String> = files
+        .iter()
+        .map(|file| owning_package(file))
+        .collect::<Result<_>>()?;
     let packages: Vec<Value> = packages
         .iter()
-        .map(|package| debian(package))
+        .map(|package| debian_component(package))
         .collect::<Result<_>>()?;
     let bill = json!({
         "bomFormat": "CycloneDX",
@@ -46,14 +49,14 @@ pub fn of(libraries: &[Package], files: &[PathBuf]) -> Result<String> {
 
 /// Returns the Debian package that owns a file. It searches by file name only, because dpkg lists some files
 /// of `/usr/lib` under `/lib`.
-fn package(file: &Path) -> Result<String> {
+fn owning_package(file: &Path) -> Result<String> {
     let name = file.file_name().unwrap_or_default().to_string_lossy();
     let said = run(Command::new("dpkg-query").args(["--search", &format!("*/{name}")]))?;
     let package = said.lines().next().and_then(|line| line.split([':', ',']).next());
     Ok(package.unwrap_or_default().to_owned())
 }
 
-fn debian(package: &str) -> Result<Value> {
+fn debian_component(package: &str) -> Result<Value> {
     let version = run(Command::new("dpkg-query").args(["--show", "--showformat=${Version}\n", package]))?;
     let version = version.lines().next().unwrap_or_default().to_owned();
     Ok(json!({

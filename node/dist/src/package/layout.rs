@@ -49,32 +49,32 @@ const FISH: &str = "usr/share/fish/vendor_completions.d";
 pub fn lay_out(root: &Path, sources: &Path, program: &Path) -> Result<()> {
     let from = sources.join("node/package");
     for (name, place, is_run) in FILES {
-        put(&from.join(name), &root.join(place), *is_run)?;
+        install_file(&from.join(name), &root.join(place), *is_run)?;
     }
     let installed = root.join("usr/bin/holdfast");
-    put(program, &installed, true)?;
+    install_file(program, &installed, true)?;
     run(Command::new("strip").arg(&installed))?;
-    folder(&root.join("etc/holdfast"))?;
+    create_directory(&root.join("etc/holdfast"))?;
     let manual = root.join("usr/share/doc/holdfast");
     for page in pages(sources)? {
-        put(&sources.join(&page), &manual.join(&page), false)?;
+        install_file(&sources.join(&page), &manual.join(&page), false)?;
     }
     let example = manual.join("examples/holdfast.toml");
     write(
         &example,
         &holdfast_config::starter("CHANGE-THIS", "CHANGE-THIS-TOO"),
     )?;
-    put(
+    install_file(
         &sources.join("helm/monitoring/alerts.yml"),
         &manual.join("examples/alerts.yml"),
         false,
     )?;
-    put(
+    install_file(
         &sources.join("helm/monitoring/dashboard.json"),
         &manual.join("examples/dashboard.json"),
         false,
     )?;
-    describe_commands(root)
+    write_man_pages_and_completions(root)
 }
 
 /// All pages of the manual, with the paths that their links expect.
@@ -94,17 +94,17 @@ pub fn pages(sources: &Path) -> Result<Vec<PathBuf>> {
 }
 
 /// Generates man pages and shell completions from the command-line definition.
-fn describe_commands(root: &Path) -> Result<()> {
+fn write_man_pages_and_completions(root: &Path) -> Result<()> {
     let commands = holdfast::cli::command();
     let man = root.join("usr/share/man/man1");
-    folder(&man)?;
+    create_directory(&man)?;
     clap_mangen::generate_to(commands.clone(), &man).map_err(|source| Error::io(&man, source))?;
     let pages = fs::read_dir(&man).map_err(|source| Error::io(&man, source))?;
     let pages: Vec<_> = pages.flatten().map(|entry| entry.path()).collect();
     run(Command::new("gzip").args(["-9n"]).args(pages))?;
     for (shell, place) in [(Shell::Bash, BASH), (Shell::Zsh, ZSH), (Shell::Fish, FISH)] {
         let place = root.join(place);
-        folder(&place)?;
+        create_directory(&place)?;
         let written = generate_to(shell, &mut commands.clone(), "holdfast", &place);
         let written = written.map_err(|source| Error::io(&place, source))?;
         if shell == Shell::Bash {
@@ -128,7 +128,13 @@ pub fn write_changelog(root: &Path, version: &str, time: &str) -> Result<()> {
 
 /// Writes the `DEBIAN` directory: the control file, checksums, list of configuration files and maintainer
 /// scripts.
-pub fn finish(root: &Path, sources: &Path, version: &str, architecture: &str, libraries: &str) -> Result<()> {
+pub fn write_control_files(
+    root: &Path,
+    sources: &Path,
+    version: &str,
+    architecture: &str,
+    libraries: &str,
+) -> Result<()> {
     let (from, debian) = (sources.join("node/package"), root.join("DEBIAN"));
     let (mut sums, mut octets, mut settings) = (String::new(), 0, String::new());
     for file in files(root)? {
@@ -151,7 +157,7 @@ pub fn finish(root: &Path, sources: &Path, version: &str, architecture: &str, li
     write(&debian.join("md5sums"), &sums)?;
     write(&debian.join("conffiles"), &settings)?;
     for (name, is_run) in SCRIPTS {
-        put(&from.join(name), &debian.join(name), *is_run)?;
+        install_file(&from.join(name), &debian.join(name), *is_run)?;
     }
     let template = from.join("control");
     let template = fs::read_to_string(&template).map_err(|source| Error::io(&template, source))?;
@@ -183,19 +189,19 @@ fn files(folder: &Path) -> Result<Vec<PathBuf>> {
 }
 
 /// Copies a file and makes it world-readable, regardless of the umask.
-pub fn put(from: &Path, to: &Path, is_run: bool) -> Result<()> {
-    folder(to.parent().expect("a file is in a directory"))?;
+pub fn install_file(from: &Path, to: &Path, is_run: bool) -> Result<()> {
+    create_directory(to.parent().expect("a file is in a directory"))?;
     let mode = Permissions::from_mode(if is_run { 0o755 } else { 0o644 });
     let copied = fs::copy(from, to).and_then(|_| fs::set_permissions(to, mode));
     copied.map_err(|source| Error::io(from, source))
 }
 
 pub fn write(to: &Path, text: &str) -> Result<()> {
-    folder(to.parent().expect("a file is in a directory"))?;
+    create_directory(to.parent().expect("a file is in a directory"))?;
     let written = fs::write(to, text).and_then(|()| fs::set_permissions(to, Permissions::from_mode(0o644)));
     written.map_err(|source| Error::io(to, source))
 }
 
-fn folder(path: &Path) -> Result<()> {
+fn create_directory(path: &Path) -> Result<()> {
     fs::create_dir_all(path).map_err(|source| Error::io(path, source))
 }

@@ -10,7 +10,7 @@ use holdfast_host::command::run;
 use holdfast_host::{Error, Result, toolchain};
 use serde::Deserialize;
 
-use super::layout::{put, write as write_file};
+use super::layout::{install_file, write as write_file};
 
 const COPYRIGHT: &str = "\
 Format: https://www.debian.org/doc/packaging-manuals/copyright-format/1.0/
@@ -62,11 +62,11 @@ struct Node {
 #[derive(Deserialize)]
 struct Dependency {
     pkg: String,
-    dep_kinds: Vec<Kind>,
+    dep_kinds: Vec<DependencyKind>,
 }
 
 #[derive(Deserialize)]
-struct Kind {
+struct DependencyKind {
     /// `None` for a normal dependency, which is linked into the binary.
     kind: Option<String>,
 }
@@ -74,7 +74,7 @@ struct Kind {
 /// Writes `copyright`, `LICENSE-MIT` and `LICENCES.gz` into the package's documentation directory.
 pub fn write(sources: &Path, to: &Path) -> Result<()> {
     write_file(&to.join("copyright"), COPYRIGHT)?;
-    put(
+    install_file(
         &sources.join("node/bpf/LICENSE-MIT"),
         &to.join("LICENSE-MIT"),
         false,
@@ -89,7 +89,7 @@ pub fn libraries(sources: &Path) -> Result<Vec<Package>> {
     let Metadata { packages, resolve } = toolchain::metadata(sources).map_err(Error::unmet)?;
     let program = packages.iter().find(|package| package.name == "holdfast");
     let program = program.map(|package| package.id.clone()).unwrap_or_default();
-    let contained = contained(&resolve, &program);
+    let contained = transitive_dependencies(&resolve, &program);
     let is_part = |package: &Package| package.source.is_some() && contained.contains(package.id.as_str());
     Ok(packages.into_iter().filter(is_part).collect())
 }
@@ -113,7 +113,7 @@ pub fn texts(libraries: &[Package]) -> String {
 }
 
 /// Returns the package IDs of `program` and of its transitive normal dependencies.
-fn contained<'a>(resolve: &'a Resolve, program: &str) -> BTreeSet<&'a str> {
+fn transitive_dependencies<'a>(resolve: &'a Resolve, program: &str) -> BTreeSet<&'a str> {
     let nodes: BTreeMap<&str, &Node> = resolve
         .nodes
         .iter()

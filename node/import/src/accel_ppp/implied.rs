@@ -130,7 +130,7 @@ const NOTES: &[Note] = &[
 
 impl Reader<'_> {
     /// Writes the notes that apply. It must run after [`Self::modules`], and before any option is taken.
-    pub(super) fn implied(&mut self) {
+    pub(super) fn note_implied_behaviour(&mut self) {
         for (subject, applies, text) in NOTES {
             if applies(self) {
                 self.draft.warn(Origin::default_of(*subject), *text);

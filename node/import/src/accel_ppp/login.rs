@@ -83,7 +83,8 @@ impl Reader<'_> {
                 );
             }
         }
-        // With `replace` a user's own earlier session is gone before the address is checked, which is Holdfast's default.
+        // With `replace` a user's own earlier session is gone before the address is checked, which is
+        // Holdfast's default.
         let [older, newer] = ["ppp", "common"].map(|section| self.number(section, "check-ip"));
         match older.or(newer) {
             Some((0, setting)) => self.draft.warn(

@@ -68,7 +68,7 @@ impl Reader<'_> {
             }
             match METHODS.iter().find(|(module, _)| *module == name) {
                 Some((_, method)) => methods.push(Item::new(*method, setting.origin)),
-                None => unsupported::module(name, setting.origin.clone(), self.draft),
+                None => unsupported::note_module(name, setting.origin.clone(), self.draft),
             }
         }
         if methods.is_empty() {

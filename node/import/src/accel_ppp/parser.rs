@@ -57,7 +57,7 @@ impl Settings {
                     ),
                 }
             } else if !text.is_empty() && !text.starts_with('#') {
-                settings.line(&line, text, draft);
+                settings.parse_line(&line, text, draft);
             }
         }
         Ok(settings)
@@ -111,7 +111,7 @@ impl Settings {
         self.sections.into_iter().flat_map(of_section)
     }
 
-    fn line(&mut self, line: &SourceLine, text: &str, draft: &mut Draft) {
+    fn parse_line(&mut self, line: &SourceLine, text: &str, draft: &mut Draft) {
         if self.depth > 0 {
             self.depth -= usize::from(text.starts_with('}'));
             self.depth += usize::from(text.ends_with('{'));
@@ -131,12 +131,12 @@ impl Settings {
             return;
         }
         match self.current.clone() {
-            Some(section) => self.option(section, line, text),
+            Some(section) => self.parse_option(section, line, text),
             None => draft.leave(line.origin("a line"), "comes before the first section"),
         }
     }
 
-    fn option(&mut self, section: String, line: &SourceLine, text: &str) {
+    fn parse_option(&mut self, section: String, line: &SourceLine, text: &str) {
         let end = text.find([' ', '\t', '=']).unwrap_or(text.len());
         let (name, rest) = text.split_at(end);
         let value = rest.trim_ascii_start().strip_prefix(['=', ',']);
@@ -168,11 +168,11 @@ impl Settings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::source::Found;
+    use crate::source::SourceFile;
 
     #[test]
-    fn sections_values_and_included_files() {
-        let file = |name: &str, text: &str| Found {
+    fn sections_references_and_includes_are_parsed() {
+        let file = |name: &str, text: &str| SourceFile {
             name: name.into(),
             octets: text.into(),
         };

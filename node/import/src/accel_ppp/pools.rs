@@ -7,7 +7,7 @@ use ipnet::Ipv6Net;
 use super::Reader;
 use super::login::Families;
 use super::parser::Setting;
-use crate::addresses::{Range, prefixes, to_last_octet, with_length};
+use crate::addresses::{Range, parse_cidr_range, parse_last_octet_range, prefixes};
 use crate::draft::{DraftTable, Item};
 use crate::source::Origin;
 
@@ -25,7 +25,7 @@ const NO_RADIUS_GATEWAY: &str = "is not set, so accel-ppp ignored Framed-IP-Addr
                                  to [aaa] ignore_attributes to keep ignoring it";
 
 /// One kind of address or prefix that pools assign.
-struct Kind {
+struct AddressKind {
     /// The option of `[l2tp]` that names the default pool.
     option: &'static str,
     /// Its counterpart in `[login]`.
@@ -35,19 +35,19 @@ struct Kind {
     has: fn(&Pool) -> bool,
 }
 
-const IPV4: Kind = Kind {
+const IPV4: AddressKind = AddressKind {
     option: "ip-pool",
     key: "pool",
     module: "ippool",
     has: |pool| !pool.ranges.is_empty(),
 };
-const LINK: Kind = Kind {
+const LINK: AddressKind = AddressKind {
     option: "ipv6-pool",
     key: "link_pool",
     module: "ipv6pool",
     has: |pool| !pool.link.is_empty(),
 };
-const DELEGATED: Kind = Kind {
+const DELEGATED: AddressKind = AddressKind {
     option: "ipv6-pool-delegate",
     key: "delegated_pool",
     module: "ipv6_dhcp",
@@ -76,7 +76,7 @@ struct Pool {
 }
 
 /// Returns the pool with this name, and creates it if necessary.
-fn named<'p>(pools: &'p mut Vec<Pool>, name: &str) -> &'p mut Pool {
+fn get_or_insert_pool<'p>(pools: &'p mut Vec<Pool>, name: &str) -> &'p mut Pool {
     let place = pools.iter().position(|pool| pool.name == name);
     let place = place.unwrap_or_else(|| {
         pools.push(Pool {
@@ -89,7 +89,7 @@ fn named<'p>(pools: &'p mut Vec<Pool>, name: &str) -> &'p mut Pool {
 }
 
 /// The value of `,name=VALUE` in a line.
-fn part<'l>(line: &'l str, name: &str) -> Option<&'l str> {
+fn parameter_value<'l>(line: &'l str, name: &str) -> Option<&'l str> {
     let mut parts = line.split(',').skip(1);
     parts.find_map(|part| part.trim().strip_prefix(name)?.strip_prefix('='))
 }
@@ -129,7 +129,7 @@ impl Reader<'_> {
                 .warn(Origin::default_of("[radius] gw-ip-address"), NO_RADIUS_GATEWAY);
         }
         if pools.is_empty() {
-            named(&mut pools, "");
+            get_or_insert_pool(&mut pools, "");
         }
         for (index, mut pool) in pools.into_iter().enumerate() {
             if pool.name.is_empty() {
@@ -186,12 +186,12 @@ impl Reader<'_> {
                 rest.trim_start_matches([' ', '\t', '='])
             });
         let range = line.split([',', ' ', '\t']).next().unwrap_or_default();
-        let Some((first, last)) = with_length(range).or_else(|| to_last_octet(range)) else {
+        let Some((first, last)) = parse_cidr_range(range).or_else(|| parse_last_octet_range(range)) else {
             self.draft
                 .warn(setting.origin, "is left out: it is neither a prefix nor a range");
             return;
         };
-        if part(line, "allocator").is_some_and(|kind| kind != "p2p") {
+        if parameter_value(line, "allocator").is_some_and(|kind| kind != "p2p") {
             self.draft.warn(
                 setting.origin.clone(),
                 "allocator: subscribers get single addresses of this range, not a /30 each",
@@ -199,9 +199,12 @@ impl Reader<'_> {
         }
         // The older syntax for a pool's name is a bare word after the comma.
         let bare = line.split(',').nth(1).filter(|word| !word.contains('='));
-        let pool = named(pools, part(line, "name").or(bare).unwrap_or_default().trim());
+        let pool = get_or_insert_pool(
+            pools,
+            parameter_value(line, "name").or(bare).unwrap_or_default().trim(),
+        );
         let origin = setting.origin.clone();
-        if let Some(next) = part(line, "next") {
+        if let Some(next) = parameter_value(line, "next") {
             pool.next = Some(Item::new(next, origin.clone()));
         }
         pool.ranges.push(Range { first, last, origin });
@@ -226,13 +229,13 @@ impl Reader<'_> {
                 .warn(origin, "is left out: it is not of the form PREFIX/LENGTH,LENGTH");
             return;
         };
-        if part(&line, "next").is_some() {
+        if parameter_value(&line, "next").is_some() {
             self.draft.warn(
                 origin.clone(),
                 "next: IPv6 pools do not overflow into another pool; add the other pool's prefixes to this one",
             );
         }
-        let pool = named(pools, part(&line, "name").unwrap_or_default());
+        let pool = get_or_insert_pool(pools, parameter_value(&line, "name").unwrap_or_default());
         let item = Item::new(prefix.trunc().to_string(), origin.clone());
         let known = pool.delegated_length.as_ref().map(|(length, _)| *length);
         if is_delegated && known.is_none_or(|known| known == length) {
@@ -254,7 +257,7 @@ impl Reader<'_> {
     }
 
     /// Makes the pool that `[l2tp]` names the default, or else the pool without a name. Returns whether there is one.
-    fn default_pool(&mut self, kind: &Kind, pools: &mut [Pool], unnamed: &str) -> bool {
+    fn default_pool(&mut self, kind: &AddressKind, pools: &mut [Pool], unnamed: &str) -> bool {
         let setting = self.take("l2tp", kind.option);
         let wanted = setting.as_ref().map_or("", Setting::text);
         let pool = pools
@@ -368,12 +371,12 @@ fn table(pool: Pool, gateway: Option<(Ipv4Addr, Origin)>) -> DraftTable {
 
 #[cfg(test)]
 mod tests {
-    use super::part;
+    use super::parameter_value;
 
     #[test]
-    fn parts_of_a_line() {
-        assert_eq!(part("10.0.0.0/24,name=a,next=b", "next"), Some("b"));
-        assert_eq!(part("10.0.0.0/24, name=a", "name"), Some("a"));
-        assert_eq!(part("10.0.0.0/24", "name"), None);
+    fn named_parameters_are_extracted_from_a_line() {
+        assert_eq!(parameter_value("10.0.0.0/24,name=a,next=b", "next"), Some("b"));
+        assert_eq!(parameter_value("10.0.0.0/24, name=a", "name"), Some("a"));
+        assert_eq!(parameter_value("10.0.0.0/24", "name"), None);
     }
 }

@@ -11,11 +11,11 @@ use crate::draft::{DraftTable, Item};
 use crate::source::Origin;
 use crate::{UNSIGNED_REPLIES, coa_and_interim};
 
-const DAE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 3799);
+const DEFAULT_COA_LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 3799);
 /// The default of `[radius] timeout`, which is longer than Holdfast's.
 const TIMEOUT: &str = "3s";
 /// The parameters of a `server` option that have no counterpart, each with its note.
-const PARTS: [(&str, &str); 4] = [
+const UNSUPPORTED_PARAMETERS: [(&str, &str); 4] = [
     ("req-limit", unsupported::REQUEST_LIMIT),
     ("max-fail", unsupported::SERVER_FAILURES),
     (
@@ -49,8 +49,8 @@ impl Server {
     /// Parses a server option. In the older syntax, the two ports follow the secret without names.
     fn read(setting: &Setting) -> Option<Self> {
         match setting.name.as_str() {
-            "auth-server" => return Self::for_one_use(setting, "auth-port", "acct-port"),
-            "acct-server" => return Self::for_one_use(setting, "acct-port", "auth-port"),
+            "auth-server" => return Self::parse_single_purpose(setting, "auth-port", "acct-port"),
+            "acct-server" => return Self::parse_single_purpose(setting, "acct-port", "auth-port"),
             _ => {}
         }
         let mut fields = setting.value.as_deref()?.split(',');
@@ -76,7 +76,7 @@ impl Server {
     }
 
     /// Parses `ADDRESS[:PORT],SECRET`, the value of the older options `auth-server` and `acct-server`.
-    fn for_one_use(setting: &Setting, used: &str, unused: &str) -> Option<Self> {
+    fn parse_single_purpose(setting: &Setting, used: &str, unused: &str) -> Option<Self> {
         let (place, secret) = setting.text().split_once(',')?;
         let (address, port) = place
             .split_once(':')
@@ -95,13 +95,14 @@ impl Server {
     }
 
     /// Returns the key that identifies duplicates: the address, the ports and the backup flag.
-    fn place(&self) -> (IpAddr, [Option<u16>; 2], bool) {
+    fn identity(&self) -> (IpAddr, [Option<u16>; 2], bool) {
         let ports = [("auth-port", 1812), ("acct-port", 1813)];
-        let ports = ports.map(|(name, usual)| self.part(name).map_or(Some(usual), |port| port.parse().ok()));
-        (self.address, ports, self.part("backup").is_some())
+        let ports =
+            ports.map(|(name, usual)| self.parameter(name).map_or(Some(usual), |port| port.parse().ok()));
+        (self.address, ports, self.parameter("backup").is_some())
     }
 
-    fn part(&self, name: &str) -> Option<&str> {
+    fn parameter(&self, name: &str) -> Option<&str> {
         let part = self.parts.iter().find(|(known, _)| known == name);
         part.map(|(_, value)| value.as_str())
     }
@@ -148,7 +149,7 @@ impl Reader<'_> {
         let (mut servers, mut places) = (Vec::new(), BTreeSet::new());
         for setting in self.settings.take_all("radius", is_server) {
             match Server::read(&setting) {
-                Some(server) if places.insert(server.place()) => servers.push(server),
+                Some(server) if places.insert(server.identity()) => servers.push(server),
                 Some(_) => self
                     .draft
                     .leave(setting.origin, "repeats an earlier server with the same ports"),
@@ -167,7 +168,7 @@ impl Reader<'_> {
         table.set("address", Item::new(server.address.to_string(), origin.clone()));
         table.set("secret", self.secret(&server.secret, &server.setting));
         for (part, key) in [("auth-port", "auth_port"), ("acct-port", "acct_port")] {
-            match server.part(part).map(str::parse::<u16>) {
+            match server.parameter(part).map(str::parse::<u16>) {
                 Some(Ok(port)) => drop(table.set(key, Item::new(i64::from(port), origin.clone()))),
                 Some(Err(_)) => self.draft.warn(
                     origin.clone(),
@@ -177,7 +178,7 @@ impl Reader<'_> {
             }
         }
         if has_others {
-            let priority = i64::from(server.part("backup").is_some());
+            let priority = i64::from(server.parameter("backup").is_some());
             table.set("priority", Item::new(priority, origin.clone()));
         }
         set_timers(&mut table, server, timers);
@@ -185,7 +186,10 @@ impl Reader<'_> {
         table
             .set("require_message_authenticator", Item::own("auto"))
             .remark(UNSIGNED_REPLIES);
-        for (part, why) in PARTS.iter().filter(|(part, _)| server.part(part).is_some()) {
+        for (part, why) in UNSUPPORTED_PARAMETERS
+            .iter()
+            .filter(|(part, _)| server.parameter(part).is_some())
+        {
             self.draft.leave(origin.clone(), format!("{part}: {why}"));
         }
         table
@@ -195,11 +199,20 @@ impl Reader<'_> {
     fn dae_server(&mut self) -> Option<(SocketAddr, String, Setting)> {
         let Some(setting) = self.take("radius", "dae-server") else {
             let setting = self.take("radius", "dm_coa_secret")?;
-            return Some((DAE, setting.value.clone().unwrap_or_default(), setting));
+            return Some((
+                DEFAULT_COA_LISTEN,
+                setting.value.clone().unwrap_or_default(),
+                setting,
+            ));
         };
         let value = setting.value.clone().unwrap_or_default();
         let (listen, secret) = value.split_once(',').unwrap_or((&value, ""));
-        let without_port = || Some(SocketAddr::new(listen.trim().parse().ok()?, DAE.port()));
+        let without_port = || {
+            Some(SocketAddr::new(
+                listen.trim().parse().ok()?,
+                DEFAULT_COA_LISTEN.port(),
+            ))
+        };
         let Some(listen) = listen.trim().parse().ok().or_else(without_port) else {
             self.draft
                 .warn(setting.origin, "is left out, so Disconnect-Requests are not received: it is not of the form ADDRESS:PORT,SECRET");
@@ -282,7 +295,9 @@ fn set_timers(table: &mut DraftTable, server: &Server, timers: &[Timer]) {
         };
         table.set(key, item);
     }
-    let rest = server.part("fail-timeout").or_else(|| server.part("fail-time"));
+    let rest = server
+        .parameter("fail-timeout")
+        .or_else(|| server.parameter("fail-time"));
     let rest = rest.and_then(|rest| rest.parse::<u32>().ok());
     if let Some(seconds) = rest.filter(|seconds| *seconds > 0) {
         let origin = server.setting.origin.clone();

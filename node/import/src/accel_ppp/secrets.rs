@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-use holdfast_config::is_rate;
+use holdfast_config::is_valid_rate;
 
 use super::Reader;
 use super::pools::Gateways;
@@ -34,7 +34,7 @@ const BESIDE_RADIUS: &str = "with radius loaded, accel-ppp sent every login to R
                              but stay unused unless you set [aaa] local to \"first\" or \"fallback\"";
 
 /// The context that is needed to convert a user's line.
-struct Known<'l> {
+struct UserContext<'l> {
     pools: BTreeSet<String>,
     /// The rates that have a policy already.
     rates: BTreeSet<String>,
@@ -84,7 +84,7 @@ impl Reader<'_> {
             }
         };
         let pools = self.draft.all("pool").filter_map(|pool| pool.text("name"));
-        let mut known = Known {
+        let mut known = UserContext {
             pools: pools.map(str::to_owned).collect(),
             rates: BTreeSet::new(),
             limits,
@@ -101,7 +101,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    fn user(&mut self, line: &SourceLine, known: &mut Known<'_>) {
+    fn user(&mut self, line: &SourceLine, known: &mut UserContext<'_>) {
         let text = line.text.trim_ascii_start();
         if text.starts_with('#') || text.is_empty() {
             return;
@@ -149,7 +149,7 @@ impl Reader<'_> {
 
     /// Returns the name of the policy for a user's rate limit, and adds the policy if it is new. The name is
     /// the rate as written.
-    fn policy_for(&mut self, text: &str, origin: &Origin, known: &mut Known<'_>) -> Option<Item> {
+    fn policy_for(&mut self, text: &str, origin: &Origin, known: &mut UserContext<'_>) -> Option<Item> {
         if text.starts_with(['#', '*']) {
             return None;
         }
@@ -175,7 +175,8 @@ impl Reader<'_> {
     }
 }
 
-/// Reads `DOWN/UP` or one number for both as bit/s, as accel-ppp does: in kbit/s unless B, K, M or G follows, times `[shaper] rate-multiplier`.
+/// Reads `DOWN/UP` or one number for both as bit/s, as accel-ppp does: in kbit/s unless B, K, M or G follows,
+/// times `[shaper] rate-multiplier`.
 fn rate(text: &str, multiplier: f64) -> Option<Rates> {
     let (down, up) = text.split_once(['/', '\\', ':']).unwrap_or((text, text));
     Some((amount(down, multiplier)?, amount(up, multiplier)?))
@@ -193,7 +194,7 @@ fn amount(text: &str, multiplier: f64) -> Option<u64> {
     let is_plain = digits.bytes().all(|octet| octet.is_ascii_digit());
     let number: Option<u64> = digits.parse().ok().filter(|_| is_plain);
     let bits = (number?.checked_mul(unit)? as f64 * multiplier).round() as u64;
-    (bits == 0 || is_rate(bits)).then_some(bits)
+    (bits == 0 || is_valid_rate(bits)).then_some(bits)
 }
 
 /// Splits a line into fields at whitespace. Inside quotes, a backslash escapes the next character.
@@ -222,7 +223,7 @@ fn fields(line: &str) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::shaper::shortest;
+    use super::super::shaper::format_rate;
     use super::fields;
 
     fn rate(text: &str) -> Option<(u64, u64)> {
@@ -230,8 +231,8 @@ mod tests {
     }
 
     #[test]
-    fn rates_and_their_units() {
-        let read = |text| rate(text).map(|(down, up)| [down, up].map(shortest).join(" "));
+    fn rates_are_parsed_with_their_units() {
+        let read = |text| rate(text).map(|(down, up)| [down, up].map(format_rate).join(" "));
         for (text, expected) in [
             ("10M/2M", "10M 2M"),
             ("10240K", "10240k 10240k"),
@@ -263,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_and_quotes() {
+    fn fields_are_split_at_whitespace_outside_quotes() {
         assert_eq!(fields("ada\t*  pa#ss * 10/5"), ["ada", "*", "pa#ss", "*", "10/5"]);
         assert_eq!(
             fields(r#""a b" '*' "say \"x\\y\"""#),

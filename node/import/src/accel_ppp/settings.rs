@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use ipnet::{Ipv4Net, Ipv4Subnets};
 
 use super::Reader;
-use crate::addresses::to_last_octet;
+use crate::addresses::parse_last_octet_range;
 use crate::draft::{DraftTable, Item};
 use crate::source::Origin;
 
@@ -208,7 +208,10 @@ impl Reader<'_> {
         let mut items = Vec::new();
         let mut is_disabled = false;
         for setting in self.settings.take_all("client-ip-range", |_| true) {
-            let nets: Vec<Ipv4Net> = match (setting.name.parse::<Ipv4Net>(), to_last_octet(&setting.name)) {
+            let nets: Vec<Ipv4Net> = match (
+                setting.name.parse::<Ipv4Net>(),
+                parse_last_octet_range(&setting.name),
+            ) {
                 (Ok(net), _) => vec![net.trunc()],
                 (_, Some((first, last))) => Ipv4Subnets::new(first, last, 0).collect(),
                 _ if setting.name == "disable" => vec![Ipv4Net::default()],

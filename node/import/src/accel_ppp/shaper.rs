@@ -6,7 +6,7 @@ use holdfast_config::AttributeName;
 use super::parser::Setting;
 use super::{Reader, leading_number};
 use crate::draft::{DraftTable, Item};
-use crate::notes::plain;
+use crate::notes::sanitize_name;
 use crate::source::Origin;
 
 /// accel-ppp's rates are in kbit/s.
@@ -62,7 +62,7 @@ impl Limits {
                 .into_iter()
                 .filter(|(_, bits)| *bits > 0)
             {
-                policy.set(key, Item::new(shortest(bits), origin.clone()));
+                policy.set(key, Item::new(format_rate(bits), origin.clone()));
             }
         }
         if let Some(timeout) = &self.session_timeout {
@@ -213,7 +213,7 @@ impl Reader<'_> {
             let why = format!(
                 "Holdfast does not know the attribute {} or its vendor, so these subscribers have NO rate limit. Add a [[rate_attribute]] \
                  with its number from your dictionary, such as name = \"26.VENDOR.TYPE\"",
-                plain(text)
+                sanitize_name(text)
             );
             self.draft.warn(origin, why);
             return None;
@@ -228,7 +228,7 @@ fn vendor_number(text: &str) -> Option<u32> {
 }
 
 /// Formats a rate for the configuration file with the largest exact unit, such as `10M`.
-pub(super) fn shortest(bits: u64) -> String {
+pub(super) fn format_rate(bits: u64) -> String {
     let units = [(1_000_000_000, "G"), (1_000_000, "M"), (1_000, "k")];
     let unit = units.into_iter().find(|(unit, _)| bits.is_multiple_of(*unit));
     unit.map_or_else(

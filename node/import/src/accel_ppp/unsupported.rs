@@ -300,12 +300,15 @@ const UNUSED_MODULES: &[(&[&str], &str)] = &[
 ];
 
 /// Adds the note for an option that no other part of the import has converted.
-pub(super) fn note(section: &str, setting: Setting, draft: &mut Draft) {
+pub(super) fn note_option(section: &str, setting: Setting, draft: &mut Draft) {
     let find = |rows: &[Row]| {
         let fits = |(of, names, _): &&Row| *of == section && names.contains(&setting.name.as_str());
         rows.iter().find(fits).map(|(_, _, why)| *why)
     };
-    match (find(CHANGES), find(UNUSED).or_else(|| named(SECTIONS, section))) {
+    match (
+        find(CHANGES),
+        find(UNUSED).or_else(|| find_note(SECTIONS, section)),
+    ) {
         (Some(_), _) if setting.text() == "0" => draft.leave(setting.origin, "is disabled"),
         (Some(why), _) => draft.warn(setting.origin, why),
         (None, Some(why)) => draft.leave(setting.origin, why),
@@ -317,8 +320,8 @@ pub(super) fn note(section: &str, setting: Setting, draft: &mut Draft) {
 }
 
 /// Adds the note for a module that has no counterpart in Holdfast.
-pub(super) fn module(name: &str, origin: Origin, draft: &mut Draft) {
-    match (named(CHANGED_MODULES, name), named(UNUSED_MODULES, name)) {
+pub(super) fn note_module(name: &str, origin: Origin, draft: &mut Draft) {
+    match (find_note(CHANGED_MODULES, name), find_note(UNUSED_MODULES, name)) {
         (Some(why), _) => draft.warn(origin, why),
         (None, Some(why)) => draft.leave(origin, why),
         (None, None) => draft.warn(
@@ -328,7 +331,7 @@ pub(super) fn module(name: &str, origin: Origin, draft: &mut Draft) {
     }
 }
 
-fn named(table: &[(&[&str], &'static str)], name: &str) -> Option<&'static str> {
+fn find_note(table: &[(&[&str], &'static str)], name: &str) -> Option<&'static str> {
     let found = table.iter().find(|(names, _)| names.contains(&name));
     found.map(|(_, why)| *why)
 }

@@ -105,8 +105,8 @@ impl AccessList {
 
 /// Converts a rule of a standard list: `SOURCE [DESTINATION]`.
 fn standard(words: &[&str]) -> Option<Match> {
-    let (source, rest) = end(words)?;
-    let (destination, rest) = end(if rest.is_empty() { &["any"] } else { rest })?;
+    let (source, rest) = parse_address_match(words)?;
+    let (destination, rest) = parse_address_match(if rest.is_empty() { &["any"] } else { rest })?;
     rest.is_empty().then(|| Match {
         text: format!("ip from {} to {}", source.text, destination.text),
         is_exact: source.is_exact && destination.is_exact,
@@ -119,9 +119,9 @@ fn extended(words: &[&str]) -> Option<Match> {
     if !["ip", "tcp", "udp"].contains(protocol) {
         return None;
     }
-    let (source, rest) = end(rest)?;
+    let (source, rest) = parse_address_match(rest)?;
     let (source_ports, rest) = ports(rest)?;
-    let (destination, rest) = end(rest)?;
+    let (destination, rest) = parse_address_match(rest)?;
     let (destination_ports, rest) = ports(rest)?;
     let (flags, is_exact) = match rest {
         [] => ("", true),
@@ -139,9 +139,9 @@ fn extended(words: &[&str]) -> Option<Match> {
     })
 }
 
-/// Parses `any`, `host ADDRESS` or `ADDRESS WILDCARD`. A non-contiguous wildcard becomes the smallest prefix
+/// Parses `any`, `host ADDRESS` or `ADDRESS WILDCARD_ERROR`. A non-contiguous wildcard becomes the smallest prefix
 /// that covers it.
-fn end<'w>(words: &'w [&'w str]) -> Option<(Match, &'w [&'w str])> {
+fn parse_address_match<'w>(words: &'w [&'w str]) -> Option<(Match, &'w [&'w str])> {
     let (text, is_exact, rest) = match words {
         ["any", rest @ ..] => ("any".to_owned(), true, rest),
         ["host", address, rest @ ..] => (address.parse::<Ipv4Addr>().ok()?.to_string(), true, rest),

@@ -19,7 +19,7 @@ const ONE_IPV6_PREFIX: &str = "subscribers get no IPv6 address from this prefix:
 impl Variables<'_> {
     /// Writes `[login]` and `[ppp] address_conflict`.
     pub(super) fn login(&mut self) {
-        let allows = self.yes("allow_duplicate_users");
+        let allows = self.boolean("allow_duplicate_users");
         let guests = self.take("guest_account");
         let login = self.draft.section("login");
         match allows {
@@ -30,7 +30,7 @@ impl Variables<'_> {
                 .remark("l2tpns ends a user's earlier session unless allow_duplicate_users is set."),
         }
         if let Some(guests) = guests {
-            let names = super::listed(&guests.value).map(|name| Item::new(name, guests.origin.clone()));
+            let names = super::split_list(&guests.value).map(|name| Item::new(name, guests.origin.clone()));
             login.list("shared_users", names.collect());
         }
         let conflict = self
@@ -45,7 +45,7 @@ impl Variables<'_> {
                 ipv6.remark("l2tpns negotiates no IPv6 without ipv6_prefix.");
             }
         }
-        match self.yes("kill_timedout_sessions") {
+        match self.boolean("kill_timedout_sessions") {
             Some((false, _)) => {}
             Some((true, origin)) => self.draft.warn(origin, ZERO_TIMEOUT),
             None => self
@@ -57,7 +57,7 @@ impl Variables<'_> {
     /// Writes `[[forward]]` and `[aaa] forward`.
     pub(super) fn switching(&mut self, forwards: Vec<Forward>) {
         let source = self.address("bind_address_remotelns");
-        if let Some((true, origin)) = self.yes("disable_lac_func") {
+        if let Some((true, origin)) = self.boolean("disable_lac_func") {
             self.draft.section("aaa").set("forward", Item::new(false, origin));
             let unused = forwards.into_iter().map(|forward| forward.origin);
             for origin in unused.chain(source.map(|(_, origin)| origin)) {

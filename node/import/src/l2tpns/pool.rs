@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
 
-use super::{Variable, listed};
+use super::{Variable, split_list};
 use crate::addresses::Range;
 use crate::draft::Draft;
 use crate::source::SourceLine;
@@ -16,7 +16,7 @@ pub fn ranges(lines: &[SourceLine], variables: &BTreeMap<String, Variable>, draf
     let value = |name: &str| variables.get(name).map(|variable| variable.value.as_str());
     // If the server has several addresses, the first one identifies it.
     let own = match value("bind_multi_address") {
-        Some(several) => listed(several).next(),
+        Some(several) => split_list(several).next(),
         None => value("bind_address"),
     };
     let used = lines
@@ -39,7 +39,7 @@ pub fn ranges(lines: &[SourceLine], variables: &BTreeMap<String, Variable>, draf
             continue;
         }
         let single = |text: &str| text.parse::<Ipv4Addr>().ok().map(|address| (address, address));
-        match whole(addresses.trim()).or_else(|| single(addresses.trim())) {
+        match parse_network_range(addresses.trim()).or_else(|| single(addresses.trim())) {
             Some((first, last)) => ranges.push(Range { first, last, origin }),
             None => draft.warn(origin, "is left out: it is neither a prefix nor an address"),
         }
@@ -48,7 +48,7 @@ pub fn ranges(lines: &[SourceLine], variables: &BTreeMap<String, Variable>, draf
 }
 
 /// Parses a prefix as the range of its whole network, ignoring any host bits.
-fn whole(text: &str) -> Option<(Ipv4Addr, Ipv4Addr)> {
+fn parse_network_range(text: &str) -> Option<(Ipv4Addr, Ipv4Addr)> {
     let net: Ipv4Net = text.parse().ok()?;
     Some((net.network(), net.broadcast()))
 }
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
     use crate::source::Origin;
 
-    fn of(variables: &[(&str, &str)], text: &str) -> Option<String> {
+    fn first_range(variables: &[(&str, &str)], text: &str) -> Option<String> {
         let origin = Origin {
             file: 0,
             line: 1,
@@ -86,14 +86,20 @@ mod tests {
     }
 
     #[test]
-    fn a_prefix_is_meant_as_a_whole() {
-        assert_eq!(of(&[], "10.30.0.5/24").as_deref(), Some("10.30.0.0-10.30.0.255"));
-        assert_eq!(of(&[], "10.30.0.5").as_deref(), Some("10.30.0.5-10.30.0.5"));
-        assert_eq!(of(&[], "10.30.0.5-9"), None);
+    fn prefix_with_host_bits_means_the_whole_network() {
+        assert_eq!(
+            first_range(&[], "10.30.0.5/24").as_deref(),
+            Some("10.30.0.0-10.30.0.255")
+        );
+        assert_eq!(
+            first_range(&[], "10.30.0.5").as_deref(),
+            Some("10.30.0.5-10.30.0.5")
+        );
+        assert_eq!(first_range(&[], "10.30.0.5-9"), None);
     }
 
     #[test]
-    fn lines_for_one_server_are_told_by_its_first_address() {
+    fn per_server_lines_match_only_the_first_bind_address() {
         let single = ("bind_address", "192.0.2.9");
         for several in [
             "192.0.2.1,192.0.2.2",
@@ -101,12 +107,12 @@ mod tests {
             " 192.0.2.1 192.0.2.2",
         ] {
             let variables = [single, ("bind_multi_address", several)];
-            let is_ours = |line| of(&variables, line).is_some();
+            let is_ours = |line| first_range(&variables, line).is_some();
             assert!(is_ours("192.0.2.1:10.5.0.0/24"), "{several}");
             assert!(!is_ours("192.0.2.2:10.5.0.0/24"), "{several}");
             assert!(!is_ours("192.0.2.9:10.5.0.0/24"), "{several}");
         }
-        assert!(of(&[single], "192.0.2.9:10.5.0.0/24").is_some());
-        assert_eq!(of(&[], "192.0.2.9:10.5.0.0/24"), None);
+        assert!(first_range(&[single], "192.0.2.9:10.5.0.0/24").is_some());
+        assert_eq!(first_range(&[], "192.0.2.9:10.5.0.0/24"), None);
     }
 }

@@ -40,7 +40,7 @@ pub(super) struct Variables<'d> {
 
 /// Converts the variables into `draft`. `ranges` holds the ranges of the pool file, or the error from reading
 /// it. `throttles` is true if `autothrottle` is loaded.
-pub(super) fn carry_over(
+pub(super) fn convert_variables(
     variables: BTreeMap<String, Variable>,
     ranges: Result<Vec<Range>, String>,
     forwards: Vec<Forward>,
@@ -62,7 +62,7 @@ pub(super) fn carry_over(
     variables.throttle(throttles);
     let Variables { left, draft } = variables;
     for (name, variable) in left {
-        unsupported::variable(&name, variable, draft);
+        unsupported::note_variable(&name, variable, draft);
     }
 }
 
@@ -99,7 +99,7 @@ impl Variables<'_> {
     }
 
     /// Takes a boolean. As in l2tpns, every value other than `yes`, `true` and `1` is false.
-    pub(super) fn yes(&mut self, name: &str) -> Option<(bool, Origin)> {
+    pub(super) fn boolean(&mut self, name: &str) -> Option<(bool, Origin)> {
         let variable = self.take(name)?;
         let yes = ["yes", "true", "1"]
             .iter()
@@ -132,7 +132,7 @@ impl Variables<'_> {
         if let Some(Variable { value, origin, .. }) = self.take("tundevicename") {
             self.draft.section("tun").set("name", Item::new(value, origin));
         }
-        if let Some((silent, origin)) = self.yes("disable_sending_hello") {
+        if let Some((silent, origin)) = self.boolean("disable_sending_hello") {
             let interval = if silent { "0s" } else { "60s" };
             self.draft
                 .section("l2tp")
@@ -153,7 +153,7 @@ impl Variables<'_> {
         let Some(Variable { value, origin, .. }) = several else {
             return;
         };
-        let mut names = super::listed(&value);
+        let mut names = super::split_list(&value);
         if let Some(first) = names.next() {
             self.draft
                 .section("node")
@@ -176,7 +176,7 @@ impl Variables<'_> {
                 .leave(single.origin, "is overridden by bind_multi_address");
         }
         let mut listen = Vec::new();
-        for text in super::listed(&value) {
+        for text in super::split_list(&value) {
             match text.parse() {
                 Ok(address) => listen.push((address, origin.clone())),
                 Err(_) => self
@@ -192,14 +192,14 @@ impl Variables<'_> {
         self.authentication();
         self.echoes();
         let dns = ["primary_dns", "secondary_dns"].map(|name| self.address(name));
-        self.name_servers("dns", dns);
+        self.dns_servers("dns", dns);
         let ipv6 = |text: &str| text.parse::<Ipv6Addr>().ok();
         let dns =
             ["primary_ipv6_dns", "secondary_ipv6_dns"].map(|name| self.read(name, ipv6, "an IPv6 address"));
-        self.name_servers("dns6", dns);
+        self.dns_servers("dns6", dns);
     }
 
-    fn name_servers(&mut self, key: &'static str, servers: [Option<(impl ToString, Origin)>; 2]) {
+    fn dns_servers(&mut self, key: &'static str, servers: [Option<(impl ToString, Origin)>; 2]) {
         let servers = servers.into_iter().flatten();
         let items: Vec<Item> = servers
             .map(|(server, origin)| Item::new(server.to_string(), origin))
@@ -271,7 +271,7 @@ impl Variables<'_> {
     /// Writes `[aaa]`, `[[radius]]`, `[accounting]`, `[coa]` and `[[coa_client]]`.
     fn radius(&mut self, listen: &[(Ipv4Addr, Origin)]) {
         let secret = self.secret("radius_secret");
-        let accounting = self.yes("radius_accounting").is_some_and(|(yes, _)| yes);
+        let accounting = self.boolean("radius_accounting").is_some_and(|(yes, _)| yes);
         let servers = ["primary_radius", "secondary_radius"].map(|name| self.address(name));
         let is_asked = servers.iter().any(Option::is_some);
         let ports = self.radius_ports(servers.each_ref().map(Option::is_some));

@@ -33,7 +33,7 @@ mod tests {
     use super::words;
 
     #[test]
-    fn quotes_comments_and_blanks() {
+    fn quotes_comments_and_whitespace_are_handled_as_in_libcli() {
         for (line, expected) in [
             (
                 "set l2tp_secret \"a b\\c\"",

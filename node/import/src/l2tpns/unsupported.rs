@@ -162,11 +162,11 @@ const UNUSED_PLUGINS: &[Row] = &[
 ];
 
 /// Adds the note for a variable that no other part of the import has converted.
-pub(super) fn variable(name: &str, variable: Variable, draft: &mut Draft) {
+pub(super) fn note_variable(name: &str, variable: Variable, draft: &mut Draft) {
     let is_off = ["", "0", "no", "false"]
         .iter()
         .any(|off| variable.value.eq_ignore_ascii_case(off));
-    match (named(CHANGES, name), named(UNUSED, name)) {
+    match (find_note(CHANGES, name), find_note(UNUSED, name)) {
         (Some(_), _) if is_off => draft.leave(variable.origin, "is disabled"),
         (Some(why), _) => draft.warn(variable.origin, why),
         (None, Some(why)) => draft.leave(variable.origin, why),
@@ -178,8 +178,8 @@ pub(super) fn variable(name: &str, variable: Variable, draft: &mut Draft) {
 }
 
 /// Writes the note on a plugin.
-pub(super) fn plugin(name: &str, origin: Origin, draft: &mut Draft) {
-    match (named(CHANGED_PLUGINS, name), named(UNUSED_PLUGINS, name)) {
+pub(super) fn note_plugin(name: &str, origin: Origin, draft: &mut Draft) {
+    match (find_note(CHANGED_PLUGINS, name), find_note(UNUSED_PLUGINS, name)) {
         (Some(why), _) => draft.warn(origin, why),
         (None, Some(why)) => draft.leave(origin, why),
         (None, None) => draft.warn(
@@ -189,7 +189,7 @@ pub(super) fn plugin(name: &str, origin: Origin, draft: &mut Draft) {
     }
 }
 
-fn named(table: &[Row], name: &str) -> Option<&'static str> {
+fn find_note(table: &[Row], name: &str) -> Option<&'static str> {
     let found = table.iter().find(|(names, _)| names.contains(&name));
     found.map(|(_, why)| *why)
 }

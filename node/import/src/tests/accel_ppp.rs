@@ -12,21 +12,21 @@ const POOL: &str = "[ip-pool]\n10.0.0.0/24\n";
 const MODULES: &str = "l2tp auth_pap radius ippool";
 
 /// Imports a configuration with these modules and users. `rest` continues the `[radius]` section.
-fn of(modules: &str, rest: &str, users: &str) -> Imported {
+fn import_with_modules(modules: &str, rest: &str, users: &str) -> Imported {
     let modules = modules.replace(' ', "\n");
     let text = format!("[modules]\n{modules}\n[radius]\nserver=10.1.0.1,x\n{rest}");
-    let mut find = |_: &str| Ok(found("users", users));
+    let mut find = |_: &str| Ok(source_file("users", users));
     import(
         Format::AccelPpp,
-        found("old.conf", &text),
+        source_file("old.conf", &text),
         &mut find,
         Path::new("n"),
     )
     .expect("of this format")
 }
 
-fn with(rest: &str) -> Imported {
-    of(
+fn import_with_options(rest: &str) -> Imported {
+    import_with_modules(
         &format!("{MODULES} shaper"),
         &format!("{rest}\n{RANGE}{POOL}"),
         "",
@@ -35,7 +35,7 @@ fn with(rest: &str) -> Imported {
 
 #[test]
 fn defaults_are_those_of_accel_ppp() {
-    let config = config(&with("dae-server=0.0.0.0:3799,x"));
+    let config = config(&import_with_options("dae-server=0.0.0.0:3799,x"));
     assert_eq!((config.ppp.mtu, config.ppp.mru), (1420, 1420));
     assert_eq!(config.ppp.echo_interval, Duration::ZERO);
     assert_eq!(config.accounting.interim_interval, Duration::ZERO);
@@ -50,7 +50,7 @@ fn defaults_are_those_of_accel_ppp() {
 
 #[test]
 fn rules_for_logins_are_kept() {
-    let config = config(&with(
+    let config = config(&import_with_options(
         "strip-realm=1\ndefault-realm=isp\nacct-interim-interval=30\n[common]\nsingle-session=deny\n[ppp]\nmtu=1400 # tunnel\n",
     ));
     assert_eq!(config.login.radius_name(b"ada@old"), b"ada@isp");
@@ -62,7 +62,7 @@ fn rules_for_logins_are_kept() {
 #[test]
 fn sections_of_modules_that_are_not_loaded_stay_off() {
     let rest = format!("dae-server=0.0.0.0:3799,x\n[shaper]\nrate-limit=512\n{RANGE}{POOL}");
-    let imported = of("l2tp auth_pap chap-secrets", &rest, "ada * hers * 10M\n");
+    let imported = import_with_modules("l2tp auth_pap chap-secrets", &rest, "ada * hers * 10M\n");
     let config = config(&imported);
     assert!(config.radius.is_empty() && config.coa.listen.is_empty() && config.policies.is_empty());
     assert!(!config.pools[0].default);
@@ -71,18 +71,18 @@ fn sections_of_modules_that_are_not_loaded_stay_off() {
 }
 
 #[test]
-fn no_tunnel_is_accepted_where_accel_ppp_accepted_none_or_required_encryption_that_is_impossible() {
+fn lacs_are_denied_if_accel_ppp_denied_them_or_mppe_is_impossible() {
     for (imported, cause) in [
-        (of(MODULES, POOL, ""), "[client-ip-range]"),
+        (import_with_modules(MODULES, POOL, ""), "[client-ip-range]"),
         (
-            of(MODULES, &format!("[client-ip-range]\nlac.example\n{POOL}"), ""),
+            import_with_modules(MODULES, &format!("[client-ip-range]\nlac.example\n{POOL}"), ""),
             "[client-ip-range]",
         ),
         (
-            of("pppoe radius ippool", &format!("{RANGE}{POOL}"), ""),
+            import_with_modules("pppoe radius ippool", &format!("{RANGE}{POOL}"), ""),
             "[modules] l2tp",
         ),
-        (with("[ppp]\nmppe=require"), "requires MPPE"),
+        (import_with_options("[ppp]\nmppe=require"), "requires MPPE"),
     ] {
         let lacs = config(&imported).lacs;
         let allowed: Vec<_> = lacs
@@ -93,7 +93,7 @@ fn no_tunnel_is_accepted_where_accel_ppp_accepted_none_or_required_encryption_th
         assert_eq!(allowed, ["[127.0.0.1/32]"], "{cause}");
         expect_warning(&imported, cause);
     }
-    assert!(config(&with("[ppp]\nmppe=require\n[l2tp]\nmppe=deny")).lacs[0].allowed);
+    assert!(config(&import_with_options("[ppp]\nmppe=require\n[l2tp]\nmppe=deny")).lacs[0].allowed);
 }
 
 #[test]
@@ -105,7 +105,12 @@ fn mppe_is_imported_where_ms_chap_v2_is_loaded() {
         ("deny", Mppe::Off),
     ] {
         let rest = format!("{RANGE}{POOL}[ppp]\nmppe={value}");
-        let lacs = config(&of("l2tp auth_mschap_v2 radius ippool", &rest, "")).lacs;
+        let lacs = config(&import_with_modules(
+            "l2tp auth_mschap_v2 radius ippool",
+            &rest,
+            "",
+        ))
+        .lacs;
         assert_eq!((lacs[0].allowed, lacs[0].mppe), (true, mode));
     }
 }
@@ -148,7 +153,7 @@ fn mppe_follows_the_default_and_the_precedence_of_accel_ppp() {
         ("", "[ppp]\nmppe=deny", Off, true, "still gave MPPE"),
     ] {
         let modules = format!("l2tp {first} auth_mschap_v2 radius ippool");
-        let imported = of(&modules, &format!("{RANGE}{POOL}{lines}"), "");
+        let imported = import_with_modules(&modules, &format!("{RANGE}{POOL}{lines}"), "");
         let config = config(&imported);
         assert_eq!(
             (config.lacs[0].mppe, !config.aaa.attributes.ignores(&policy)),
@@ -157,28 +162,40 @@ fn mppe_follows_the_default_and_the_precedence_of_accel_ppp() {
         );
         expect_warning(&imported, note);
     }
-    let both = config(&with("[shaper]\nattr=231\n[l2tp]\nmppe=deny"));
+    let both = config(&import_with_options("[shaper]\nattr=231\n[l2tp]\nmppe=deny"));
     assert_eq!(both.aaa.attributes.ignored.len(), 2);
 }
 
 #[test]
-fn defaults_and_combinations_are_named_only_where_they_apply() {
-    let ordered = |modules| of(modules, &format!("{RANGE}{POOL}"), "");
+fn warnings_on_defaults_and_combinations_appear_only_if_relevant() {
+    let ordered = |modules| import_with_modules(modules, &format!("{RANGE}{POOL}"), "");
     let nas = "nas-ip-address=10.1.0.9";
     for (applies, other, note) in [
         (
-            with("dae-server=0.0.0.0:3799,x"),
-            with(""),
+            import_with_options("dae-server=0.0.0.0:3799,x"),
+            import_with_options(""),
             "counted it from the request",
         ),
-        (with(""), with("acct-timeout=0"), "whose accounting got no answer"),
-        (with("acct-on=0"), with("acct-on=1"), "Accounting-On: "),
         (
-            with(nas),
-            with(&format!("{nas}\nbind=10.1.0.8")),
+            import_with_options(""),
+            import_with_options("acct-timeout=0"),
+            "whose accounting got no answer",
+        ),
+        (
+            import_with_options("acct-on=0"),
+            import_with_options("acct-on=1"),
+            "Accounting-On: ",
+        ),
+        (
+            import_with_options(nas),
+            import_with_options(&format!("{nas}\nbind=10.1.0.8")),
             "from nas-ip-address",
         ),
-        (with(""), with("[common]\ncheck-ip=1"), "have the same address"),
+        (
+            import_with_options(""),
+            import_with_options("[common]\ncheck-ip=1"),
+            "have the same address",
+        ),
         (
             ordered("l2tp ippool radius"),
             ordered("l2tp radius ippool"),
@@ -191,13 +208,17 @@ fn defaults_and_combinations_are_named_only_where_they_apply() {
 }
 
 #[test]
-fn a_named_pool_is_the_default_only_where_l2tp_says_so() {
+fn named_pool_is_the_default_only_if_the_l2tp_section_selects_it() {
     let pools = |options: &str| {
         let rest = format!(
             "{RANGE}[ppp]\nipv6=allow\n[l2tp]\n{options}\n[ip-pool]\n10.0.0.0/24,name=unpaid\n10.1.0.0/24,name=default,next=unpaid\n\
              [ipv6-pool]\n2001:db8:100::/48,64,name=unpaid\n2001:db8:200::/48,64\ndelegate=2001:db8:400::/40,56,name=pd\n"
         );
-        let config = config(&of(&format!("{MODULES} ipv6pool ipv6_nd ipv6_dhcp"), &rest, ""));
+        let config = config(&import_with_modules(
+            &format!("{MODULES} ipv6pool ipv6_nd ipv6_dhcp"),
+            &rest,
+            "",
+        ));
         assert!(config.pools.iter().all(|pool| !pool.default));
         assert_eq!(config.pools[1].next.as_deref(), Some("unpaid"));
         let pools = config.login.pools;
@@ -214,7 +235,7 @@ fn a_named_pool_is_the_default_only_where_l2tp_says_so() {
 #[test]
 fn rate_attributes_keep_their_unit_and_direction() {
     let written = |options: &str| {
-        let imported = with(&format!("[shaper]\n{options}"));
+        let imported = import_with_options(&format!("[shaper]\n{options}"));
         config(&imported);
         let sections = imported.text.split("\n[[rate_attribute]]\n").skip(1);
         let values = sections.flat_map(|section| section.lines().take(3));
@@ -239,17 +260,17 @@ fn rate_attributes_keep_their_unit_and_direction() {
         assert_eq!(written(options), expected, "{options}");
     }
     expect_warning(
-        &with("[shaper]\nattr=Our-Speed"),
+        &import_with_options("[shaper]\nattr=Our-Speed"),
         "[shaper] attr: Holdfast does not know the attribute Our-Speed",
     );
 }
 
 #[test]
-fn every_policy_has_the_session_timeout_and_no_limit_overrides_the_default_rate() {
+fn policies_get_session_timeout_and_rate_0_overrides_the_default() {
     let rest = format!(
         "[common]\nsession-timeout=3600\n[shaper]\nrate-limit=2000/1000\nrate-multiplier=1000\n{RANGE}{POOL}"
     );
-    let config = config(&of(
+    let config = config(&import_with_modules(
         "l2tp auth_pap chap-secrets ippool shaper",
         &rest,
         "ada * a * 10/5\nbob * b * 0\n",
@@ -275,9 +296,9 @@ fn every_policy_has_the_session_timeout_and_no_limit_overrides_the_default_rate(
 }
 
 #[test]
-fn a_user_whose_pool_does_not_exist_stays_offline() {
+fn user_with_an_unknown_pool_is_not_imported() {
     let rest = format!("[chap-secrets]\ngw-ip-address=10.0.0.1\n{RANGE}{POOL}");
-    let imported = of(
+    let imported = import_with_modules(
         "l2tp auth_pap chap-secrets ippool",
         &rest,
         "ada * a blocked\nbob * b *\n",
@@ -288,7 +309,9 @@ fn a_user_whose_pool_does_not_exist_stays_offline() {
 
 #[test]
 fn the_older_options_for_servers_are_read() {
-    let config = config(&with("auth-server=10.1.0.2:1645,a\nacct-server=10.1.0.3,b"));
+    let config = config(&import_with_options(
+        "auth-server=10.1.0.2:1645,a\nacct-server=10.1.0.3,b",
+    ));
     let ports: Vec<_> = config
         .radius
         .iter()
@@ -298,7 +321,7 @@ fn the_older_options_for_servers_are_read() {
 }
 
 #[test]
-fn what_cannot_be_kept_is_named_above_the_first_section() {
+fn unsupported_options_are_listed_at_the_top_of_the_file() {
     for (lines, what) in [
         ("[auth]\nnoauth=1", "[auth] noauth: "),
         ("[shaper]\ntime-range=1,1:00-5:00", "[shaper] time-range: "),
@@ -308,10 +331,12 @@ fn what_cannot_be_kept_is_named_above_the_first_section() {
         ("$include", "$include: "),
     ] {
         let text = format!("[modules]\nl2tp\nradius\nshaper\n[radius]\nserver=10.1.0.1,x\n{lines}\n{POOL}");
-        let text = made(Format::AccelPpp, &text).text;
+        let text = import_text(Format::AccelPpp, &text).text;
         let top = text.split("\n[").next().expect("a first part");
         assert!(top.contains(what), "{what}: {top}");
     }
-    let off = with("[auth]\nnoauth=0").notes.texts(Kind::Change);
+    let off = import_with_options("[auth]\nnoauth=0")
+        .notes
+        .texts(NoteKind::Change);
     assert!(!off.join("\n").contains("noauth"));
 }

@@ -5,18 +5,24 @@ use holdfast_config::{AddressConflict, Duplicate};
 
 use super::*;
 
-fn with(lines: &str) -> Imported {
+fn import_with_commands(lines: &str) -> Imported {
     let text = format!("set primary_radius 10.1.0.1\nset radius_secret s\n{lines}");
     let mut find = |name: &str| match name.ends_with("ip_pool") {
-        true => Ok(found("ip_pool", "10.0.0.0/24 # homes: north\n")),
+        true => Ok(source_file("ip_pool", "10.0.0.0/24 # homes: north\n")),
         false => Err("there is none".to_owned()),
     };
-    import(Format::L2tpns, found("old", &text), &mut find, Path::new("n")).expect("of this format")
+    import(
+        Format::L2tpns,
+        source_file("old", &text),
+        &mut find,
+        Path::new("n"),
+    )
+    .expect("of this format")
 }
 
 #[test]
 fn defaults_are_those_of_l2tpns() {
-    let imported = with("");
+    let imported = import_with_commands("");
     let config = config(&imported);
     assert!(config.aaa.forward && !config.login.ipv6 && !config.coa.policy.require_event_timestamp);
     assert_eq!(config.coa.policy.clients[0].net.to_string(), "0.0.0.0/0");
@@ -31,15 +37,15 @@ fn defaults_are_those_of_l2tpns() {
 }
 
 #[test]
-fn guests_and_duplicates() {
-    let login = config(&with(
+fn guest_accounts_and_duplicate_login_rules_are_converted() {
+    let login = config(&import_with_commands(
         "set guest_account \"guest, trial\"\nload plugin stripdomain\n",
     ))
     .login;
     let rules = ["Guest", "trial", "ada"].map(|user| login.duplicate_of(user));
     assert_eq!(rules, [Duplicate::Allow, Duplicate::Allow, Duplicate::Replace]);
     assert!(login.strip_realm);
-    let config = config(&with(
+    let config = config(&import_with_commands(
         "set allow_duplicate_users yes\nset kill_timedout_sessions no\n",
     ));
     assert_eq!(config.login.duplicate, Duplicate::Allow);
@@ -53,22 +59,24 @@ fn guests_and_duplicates() {
 fn setforward_matches_any_part_of_the_name() {
     let lines = "setforward /shop@carrier 192.0.2.1 1701 old\nsetforward @b.example 192.0.2.2 1702 s\n\
                  setforward /shop@carrier 192.0.2.3 1701 new\n";
-    let on = config(&with(lines));
+    let on = config(&import_with_commands(lines));
     let secret = |user: &str| on.forward("any", Some(user.as_bytes()))?.secret.clone();
     assert_eq!(secret("ada/shop@carrier.example"), Some(Secret::new("new")));
     assert_eq!(secret("ada@b.example"), Some(Secret::new("s")));
     assert_eq!(secret("ada@carrier.example"), None);
-    let off = config(&with(&format!("{lines}set disable_lac_func yes\n")));
+    let off = config(&import_with_commands(&format!(
+        "{lines}set disable_lac_func yes\n"
+    )));
     assert!(off.forwards.is_empty() && !off.aaa.forward);
     expect_warning(
-        &with("setforward @a lns.example 1701 hush\n"),
+        &import_with_commands("setforward @a lns.example 1701 hush\n"),
         "setforward: is left out",
     );
 }
 
 #[test]
 fn a_filter_never_permits_more_than_its_access_list() {
-    let imported = with(
+    let imported = import_with_commands(
         "ip access-list extended a\npermit tcp any any match-any +fin\ndeny ip any 10.0.0.1 0.0.255.0\n\
          ip access-list extended a\npermit tcp any h 192.0.2.1 estab\n",
     );
@@ -88,12 +96,19 @@ fn a_filter_never_permits_more_than_its_access_list() {
 }
 
 #[test]
-fn plugins_and_variables_that_cannot_be_kept_are_named_at_the_top() {
-    let imported =
-        with("load plugin garden\nload plugin autothrottle\nset packet_limit 50\nset disable_no_spoof no\n");
+fn unsupported_plugins_and_variables_are_listed_at_the_top() {
+    let imported = import_with_commands(
+        "load plugin garden\nload plugin autothrottle\nset packet_limit 50\nset disable_no_spoof no\n",
+    );
     for what in ["load plugin garden: ", "set packet_limit: "] {
         expect_warning(&imported, what);
     }
-    assert!(!imported.notes.texts(Kind::Change).join("\n").contains("spoof"));
+    assert!(
+        !imported
+            .notes
+            .texts(NoteKind::Change)
+            .join("\n")
+            .contains("spoof")
+    );
     assert_eq!(config(&imported).policies[0].rate_down, 28_000);
 }

@@ -26,7 +26,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use holdfast_protocol::Group;
 use ipnet::IpNet;
 
-use super::desired_routes::Wanted;
+use super::desired_routes::DesiredRoutes;
 use crate::TunLink;
 use crate::netlink::{Netlink, ROUTE_PROTOCOL, Route};
 
@@ -39,7 +39,7 @@ pub const METRIC_LAST_RESORT: u32 = 200;
 
 /// Which routes the node announces, and with what preference.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Standing {
+pub enum AnnouncementLevel {
     /// No routes: the node has not caught up with the session table, or is about to stop.
     #[default]
     Withdrawn,
@@ -54,7 +54,7 @@ pub enum Standing {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Announcement {
     /// The announcement level.
-    pub standing: Standing,
+    pub standing: AnnouncementLevel,
     /// The pools and blocks.
     pub wholes: BTreeSet<IpNet>,
     /// The slices of this node's groups. They are announced only when the node is ready.
@@ -64,7 +64,7 @@ pub struct Announcement {
 }
 
 /// Changes of the networks outside the pools and blocks: each with the group of its session, or `None` if it is gone.
-pub type OutsideChanges = BTreeMap<IpNet, Option<Group>>;
+pub type SubscriberRouteChanges = BTreeMap<IpNet, Option<Group>>;
 
 /// A backend that announces routes to the routers.
 pub trait Announcer: Send {
@@ -73,7 +73,11 @@ pub trait Announcer: Send {
     ///
     /// # Errors
     /// Some routes could not be announced or withdrawn. They are retried on the next call.
-    fn announce(&mut self, wanted: &Announcement, outside: OutsideChanges) -> Result<bool, AnnounceError>;
+    fn announce(
+        &mut self,
+        wanted: &Announcement,
+        outside: SubscriberRouteChanges,
+    ) -> Result<bool, AnnounceError>;
 }
 
 /// A failure to update the announced routes.
@@ -102,7 +106,7 @@ pub struct BirdTable {
     netlink: Netlink,
     link: TunLink,
     table: u32,
-    wanted: Wanted,
+    wanted: DesiredRoutes,
     /// The routes in the kernel table, by prefix and metric, each with the value of `restored` when it was
     /// added.
     present: BTreeMap<(IpNet, u32), u64>,
@@ -129,8 +133,8 @@ impl BirdTable {
             .into_iter()
             .map(|route| (route, seen))
             .collect();
-        let mut wanted = Wanted::new(always);
-        wanted.check_again(present.keys().map(|(net, _)| *net));
+        let mut wanted = DesiredRoutes::new(always);
+        wanted.mark_dirty(present.keys().map(|(net, _)| *net));
         Ok(Self {
             netlink,
             link,
@@ -155,7 +159,7 @@ impl BirdTable {
 
     /// Brings the kernel route for `net` to the desired state. Adds before it removes, so that a change of
     /// metric leaves no gap.
-    fn settle(&mut self, net: IpNet) -> io::Result<()> {
+    fn sync_route(&mut self, net: IpNet) -> io::Result<()> {
         let wanted = self.wanted.metric(net).map(|metric| (net, metric));
         let mut added = Ok(());
         if let Some(key) = wanted.filter(|key| self.present.get(key) != Some(&self.seen)) {
@@ -175,21 +179,25 @@ impl BirdTable {
 }
 
 impl Announcer for BirdTable {
-    fn announce(&mut self, wanted: &Announcement, outside: OutsideChanges) -> Result<bool, AnnounceError> {
+    fn announce(
+        &mut self,
+        wanted: &Announcement,
+        outside: SubscriberRouteChanges,
+    ) -> Result<bool, AnnounceError> {
         self.wanted.set(wanted, outside);
-        self.is_left &= wanted.standing == Standing::Withdrawn;
+        self.is_left &= wanted.standing == AnnouncementLevel::Withdrawn;
         if self.is_left {
             return Ok(true);
         }
         let restored = self.restored.load(Ordering::Acquire);
         if std::mem::replace(&mut self.seen, restored) != restored {
-            self.wanted.check_again(self.present.keys().map(|(net, _)| *net));
+            self.wanted.mark_dirty(self.present.keys().map(|(net, _)| *net));
         }
         let due = self.wanted.take_due().into_iter();
         let failures: Vec<_> = due
-            .filter_map(|net| Some((net, self.settle(net).err()?)))
+            .filter_map(|net| Some((net, self.sync_route(net).err()?)))
             .collect();
-        self.wanted.check_again(failures.iter().map(|(net, _)| *net));
+        self.wanted.mark_dirty(failures.iter().map(|(net, _)| *net));
         let (table, failed) = (self.table, failures.len());
         match failures.into_iter().next() {
             None => Ok(self.wanted.is_settled()),

@@ -11,12 +11,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 /// Socket timeout. BIRD replies immediately unless it is busy with a full routing table.
-const PATIENCE: Duration = Duration::from_secs(1);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum reply size in bytes, enough for several thousand protocols.
 const ANSWER_MAX: usize = 4 << 20;
 /// The command that makes the connection read-only.
 const RESTRICT: &[u8] = b"restrict\n";
-const ASK: &[u8] = b"show protocols all\n";
+const SHOW_PROTOCOLS: &[u8] = b"show protocols all\n";
 
 /// The state of one of BIRD's BGP neighbours.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -32,13 +32,13 @@ pub type Routers = BTreeMap<IpAddr, Router>;
 
 /// A client for BIRD's control socket.
 #[derive(Debug)]
-pub struct Speaker {
+pub struct BirdClient {
     socket: PathBuf,
     /// The connection, which is reopened after an error.
     stream: Option<UnixStream>,
 }
 
-impl Speaker {
+impl BirdClient {
     /// Creates a client for the control socket at this path.
     pub fn new(socket: PathBuf) -> Self {
         Self { socket, stream: None }
@@ -53,7 +53,7 @@ impl Speaker {
             Some(stream) => stream,
             None => self.connect()?,
         };
-        let answer = command(&mut stream, ASK)?;
+        let answer = command(&mut stream, SHOW_PROTOCOLS)?;
         self.stream = Some(stream);
         Ok(routers(&answer))
     }
@@ -62,8 +62,8 @@ impl Speaker {
         let named =
             |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", self.socket.display()));
         let mut stream = UnixStream::connect(&self.socket).map_err(named)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
-        stream.set_write_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
+        stream.set_write_timeout(Some(REPLY_TIMEOUT))?;
         read_answer(&mut stream)?;
         command(&mut stream, RESTRICT)?;
         Ok(stream)
@@ -78,7 +78,7 @@ fn command(stream: &mut UnixStream, command: &[u8]) -> io::Result<String> {
 fn read_answer(stream: &mut UnixStream) -> io::Result<String> {
     let mut answer = Vec::new();
     let mut part = [0; 8192];
-    while !is_whole(&answer) {
+    while !is_complete(&answer) {
         let length = stream.read(&mut part)?;
         if length == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
@@ -93,7 +93,7 @@ fn read_answer(stream: &mut UnixStream) -> io::Result<String> {
 
 /// Returns whether a reply is complete. Only its last line starts with a four-digit code and a space, such as
 /// "0000 ".
-fn is_whole(answer: &[u8]) -> bool {
+fn is_complete(answer: &[u8]) -> bool {
     let Some(lines) = answer.strip_suffix(b"\n") else {
         return false;
     };
@@ -175,7 +175,7 @@ mod tests {
 ";
 
     #[test]
-    fn neighbours_are_read_with_what_they_are_told() {
+    fn parses_neighbour_state_and_exported_route_counts() {
         let up = Router {
             is_up: true,
             announced: 4,
@@ -189,20 +189,20 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_ends_with_its_last_line_wherever_it_was_cut() {
+    fn reply_is_complete_only_after_its_last_line() {
         for length in 0..ANSWER.len() {
-            assert!(!is_whole(&ANSWER.as_bytes()[..length]), "{length}");
+            assert!(!is_complete(&ANSWER.as_bytes()[..length]), "{length}");
             routers(&ANSWER[..length]);
         }
-        assert!(is_whole(ANSWER.as_bytes()));
-        assert!(is_whole(b"0001 BIRD 2.0.12 ready.\n"));
+        assert!(is_complete(ANSWER.as_bytes()));
+        assert!(is_complete(b"0001 BIRD 2.0.12 ready.\n"));
     }
 
     #[test]
-    fn it_is_asked_again_and_again_and_found_when_it_comes_back() {
+    fn client_reuses_its_connection_and_reconnects_after_a_restart() {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("bird.ctl");
-        let mut speaker = Speaker::new(path.clone());
+        let mut speaker = BirdClient::new(path.clone());
         assert!(speaker.ask().is_err(), "there is nobody");
         for _ in 0..2 {
             let listener = UnixListener::bind(&path).expect("a socket");

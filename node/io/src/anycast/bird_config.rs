@@ -105,7 +105,7 @@ pub fn addresses(config: &Config) -> Vec<IpNet> {
 
 /// Returns the routes that a ready node announces even without sessions: the anycast addresses, pools and
 /// blocks.
-fn always(config: &Config) -> Vec<IpNet> {
+fn always_announced(config: &Config) -> Vec<IpNet> {
     let mut always = addresses(config);
     always.extend(config.whole_networks());
     always
@@ -164,7 +164,7 @@ fn write_tables(to: &mut String, config: &Config, anycast: &AnycastConfig, famil
          protocol pipe holdfast_pipe{family} {{\n\ttable master{family};\n\tpeer table holdfast{family};\n\
          \timport all;\n\texport none;\n}}\n"
     )?;
-    let ours: Vec<IpNet> = always(config)
+    let ours: Vec<IpNet> = always_announced(config)
         .into_iter()
         .filter(|net| Family::of(net.addr()) == family)
         .collect();
@@ -243,7 +243,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn without_anycast_or_its_routers_there_is_nothing_to_print() {
+    fn generation_fails_without_anycast_or_matching_neighbours() {
         assert_eq!(
             configuration(&config(""), "syslog"),
             Err(BirdConfigError::NoAnycast)
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn says_what_is_configured_and_no_more() {
+    fn generated_config_contains_only_the_configured_features() {
         let text = configuration(&config(
             "[anycast]\naddresses = [\"192.0.2.1\"]\nneighbours = [\"10.1.1.1\", \"10.2.1.1\"]\nlocal_as = 64600\n\
              bfd_interval = \"100ms\"\n",

@@ -1,6 +1,7 @@
 //! The routes that this node should announce, and the order in which to update them. This module does no I/O.
 //!
-//! There can be millions of networks outside the pools. They are updated in batches, so that the anycast address never waits for them.
+//! There can be millions of networks outside the pools. They are updated in batches, so that the anycast
+//! address never waits for them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -9,7 +10,8 @@ use holdfast_protocol::Group;
 use ipnet::IpNet;
 
 use super::announcer::{
-    Announcement, METRIC_FALLBACK, METRIC_LAST_RESORT, METRIC_READY, OutsideChanges, Standing,
+    Announcement, AnnouncementLevel, METRIC_FALLBACK, METRIC_LAST_RESORT, METRIC_READY,
+    SubscriberRouteChanges,
 };
 
 /// Number of networks per batch. A batch takes a few milliseconds.
@@ -17,7 +19,7 @@ const BATCH: usize = 1_024;
 
 /// The desired routes, and the queue of networks whose kernel routes need updating.
 #[derive(Debug, Default)]
-pub(super) struct Wanted {
+pub(super) struct DesiredRoutes {
     /// The anycast addresses.
     always: Vec<IpNet>,
     announcement: Announcement,
@@ -32,7 +34,7 @@ pub(super) struct Wanted {
     replaced: BTreeSet<IpNet>,
 }
 
-impl Wanted {
+impl DesiredRoutes {
     pub(super) fn new(always: Vec<IpNet>) -> Self {
         Self {
             always,
@@ -40,7 +42,7 @@ impl Wanted {
         }
     }
 
-    pub(super) fn set(&mut self, now: &Announcement, outside: OutsideChanges) {
+    pub(super) fn set(&mut self, now: &Announcement, outside: SubscriberRouteChanges) {
         for (net, group) in outside {
             let before = match group {
                 Some(group) => self.outside.insert(net, group),
@@ -73,9 +75,9 @@ impl Wanted {
     }
 
     /// Queues networks whose kernel routes may be out of date.
-    pub(super) fn check_again(&mut self, nets: impl Iterator<Item = IpNet>) {
+    pub(super) fn mark_dirty(&mut self, nets: impl Iterator<Item = IpNet>) {
         for net in nets {
-            match self.is_whole(net) || self.announcement.slices.contains(&net) {
+            match self.is_aggregate(net) || self.announcement.slices.contains(&net) {
                 true => self.urgent.insert(net),
                 false => self.others.insert(net),
             };
@@ -112,15 +114,17 @@ impl Wanted {
         let group = self.outside.get(&net);
         let is_own = slices.contains(&net) || group.is_some_and(|group| owned.contains(group));
         match standing {
-            Standing::Withdrawn => None,
+            AnnouncementLevel::Withdrawn => None,
             // No slices without a quorum: another node may own them by now.
-            Standing::LastResort => (self.is_whole(net) || group.is_some()).then_some(METRIC_LAST_RESORT),
-            Standing::Ready if self.is_whole(net) || is_own => Some(METRIC_READY),
-            Standing::Ready => group.map(|_| METRIC_FALLBACK),
+            AnnouncementLevel::LastResort => {
+                (self.is_aggregate(net) || group.is_some()).then_some(METRIC_LAST_RESORT)
+            }
+            AnnouncementLevel::Ready if self.is_aggregate(net) || is_own => Some(METRIC_READY),
+            AnnouncementLevel::Ready => group.map(|_| METRIC_FALLBACK),
         }
     }
 
-    fn is_whole(&self, net: IpNet) -> bool {
+    fn is_aggregate(&self, net: IpNet) -> bool {
         self.always.contains(&net) || self.announcement.wholes.contains(&net)
     }
 }
@@ -136,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn each_standing_has_its_routes() {
+    fn each_announcement_level_yields_the_expected_metrics() {
         let all = [
             "192.0.2.1/32",
             "100.64.0.0/16",
@@ -146,7 +150,7 @@ mod tests {
         ]
         .map(net);
         let [address, pool, slice, first, second] = all;
-        let (mut wanted, mut kernel) = (Wanted::new(vec![address]), BTreeMap::new());
+        let (mut wanted, mut kernel) = (DesiredRoutes::new(vec![address]), BTreeMap::new());
         let mut metrics = |standing, own| {
             let announcement = Announcement {
                 standing,
@@ -161,19 +165,19 @@ mod tests {
             kernel.extend(wanted.take_due().into_iter().map(|net| (net, wanted.metric(net))));
             all.map(|net| kernel[&net].unwrap_or(0))
         };
-        assert_eq!(metrics(Standing::Ready, 1), [100, 100, 100, 100, 150]);
-        assert_eq!(metrics(Standing::Ready, 2), [100, 100, 100, 150, 100]);
-        assert_eq!(metrics(Standing::LastResort, 2), [200, 200, 0, 200, 200]);
-        assert_eq!(metrics(Standing::Withdrawn, 2), [0; 5]);
+        assert_eq!(metrics(AnnouncementLevel::Ready, 1), [100, 100, 100, 100, 150]);
+        assert_eq!(metrics(AnnouncementLevel::Ready, 2), [100, 100, 100, 150, 100]);
+        assert_eq!(metrics(AnnouncementLevel::LastResort, 2), [200, 200, 0, 200, 200]);
+        assert_eq!(metrics(AnnouncementLevel::Withdrawn, 2), [0; 5]);
     }
 
     #[test]
-    fn among_many_networks_the_anycast_address_comes_first_and_a_removed_block_last() {
+    fn anycast_address_is_updated_first_and_a_removed_block_last() {
         let (address, block) = (net("192.0.2.1/32"), net("10.0.0.0/8"));
         let host = |number: u32| IpNet::from(IpAddr::V4(Ipv4Addr::from_bits(0x0a00_0000 + number)));
-        let mut wanted = Wanted::new(vec![address]);
+        let mut wanted = DesiredRoutes::new(vec![address]);
         let mut announcement = Announcement {
-            standing: Standing::Ready,
+            standing: AnnouncementLevel::Ready,
             wholes: [block].into(),
             ..Announcement::default()
         };

@@ -1,7 +1,7 @@
 //! Sends heartbeats to the parent process and to the watch process, as long as the node can forward.
 //!
 //! The heartbeats stop while a packet thread hangs. A hung thread of the control plane only makes the node the route of
-//! last resort (`watchers/health.rs`), until it is time for a restart ([`Pulses::fatal`]).
+//! last resort (`watchers/health.rs`), until it is time for a restart ([`ThreadProgressRegistry::fatal`]).
 
 use std::io;
 use std::sync::Arc;
@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use nix::net::if_::if_indextoname;
 
-use super::parent_process::Leash;
-use super::watch_socket::ToWatch;
-use super::watchdog::{BEAT, Beat};
-use crate::{Pulses, TunLink, clock};
+use super::parent_process::ParentConnection;
+use super::watch_socket::WatchConnection;
+use super::watchdog::{HEARTBEAT_INTERVAL, HeartbeatMessage};
+use crate::{ThreadProgressRegistry, TunLink, clock};
 
 const LOG_TARGET: &str = "holdfast::anycast::heartbeat";
 
@@ -32,13 +32,17 @@ impl Heartbeat {
     ///
     /// # Errors
     /// The thread cannot be started, or the interface does not exist.
-    pub fn start(leash: Leash, link: TunLink, pulses: Arc<Pulses>) -> io::Result<Self> {
+    pub fn start(
+        leash: ParentConnection,
+        link: TunLink,
+        pulses: Arc<ThreadProgressRegistry>,
+    ) -> io::Result<Self> {
         let device = if_indextoname(link.index())?;
         let restored = Arc::new(AtomicU64::new(0));
         let stop = Arc::new(AtomicBool::new(false));
-        let mut beating = Beating {
+        let mut beating = HeartbeatSender {
             leash,
-            watch: ToWatch::new(&device.to_string_lossy()),
+            watch: WatchConnection::new(&device.to_string_lossy()),
             link,
             pulses,
             restored: restored.clone(),
@@ -48,8 +52,8 @@ impl Heartbeat {
         let stopped = stop.clone();
         let thread = std::thread::Builder::new().name("heart".into()).spawn(move || {
             while !stopped.load(Ordering::Relaxed) {
-                beating.once(clock::since_boot());
-                std::thread::park_timeout(BEAT);
+                beating.tick(clock::since_boot());
+                std::thread::park_timeout(HEARTBEAT_INTERVAL);
             }
             beating.leash.farewell();
             beating.watch.farewell();
@@ -77,11 +81,11 @@ impl Drop for Heartbeat {
     }
 }
 
-struct Beating {
-    leash: Leash,
-    watch: ToWatch,
+struct HeartbeatSender {
+    leash: ParentConnection,
+    watch: WatchConnection,
     link: TunLink,
-    pulses: Arc<Pulses>,
+    pulses: Arc<ThreadProgressRegistry>,
     restored: Arc<AtomicU64>,
     /// The parent or watch process has set the link down, and it has not been restored yet.
     down: bool,
@@ -89,8 +93,8 @@ struct Beating {
     late: bool,
 }
 
-impl Beating {
-    fn once(&mut self, now: Duration) {
+impl HeartbeatSender {
+    fn tick(&mut self, now: Duration) {
         if let Some((thread, silent)) = self.pulses.fatal(now) {
             if !self.late {
                 tracing::error!(
@@ -104,7 +108,7 @@ impl Beating {
             return;
         }
         self.late = false;
-        let beat = Beat {
+        let beat = HeartbeatMessage {
             interface: self.link.index(),
             is_indispensable: self.pulses.condition().is_indispensable,
         };

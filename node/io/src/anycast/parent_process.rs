@@ -1,8 +1,9 @@
 //! The parent process, which supervises a daemon that announces an anycast address.
 //!
-//! When the daemon dies, its TUN interface and its announcements vanish with it. A daemon that *hangs* would go
-//! unnoticed: BIRD and BFD keep running, and an internal watchdog hangs too. With `[anycast]`, `holdfast run` therefore
-//! starts the daemon as a child process and monitors its heartbeats. [`Watch`] decides when they have timed out.
+//! When the daemon dies, its TUN interface and its announcements vanish with it. A daemon that *hangs* would
+//! go unnoticed: BIRD and BFD keep running, and an internal watchdog hangs too. With `[anycast]`,
+//! `holdfast run` therefore starts the daemon as a child process and monitors its heartbeats.
+//! [`HeartbeatWatchdog`] decides when they have timed out.
 //!
 //! ```text
 //!   parent --spawns--> child: the daemon                 one socket pair, the child's standard input
@@ -12,8 +13,8 @@
 //!     | <-------------------- exit code --------------------- |
 //! ```
 //!
-//! The child dies with its parent (`PR_SET_PDEATHSIG`). The parent has no persistent state, and does nothing that could
-//! block on the child, a disk or the log.
+//! The child dies with its parent (`PR_SET_PDEATHSIG`). The parent has no persistent state, and does nothing
+//! that could block on the child, a disk or the log.
 
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -29,11 +30,11 @@ use nix::sys::signal::{SigSet, Signal, kill};
 use nix::sys::signalfd::SignalFd;
 use nix::unistd::{Pid, getppid};
 
-use super::watchdog::{Action, Beat, Patience, Watch};
+use super::watchdog::{Action, HeartbeatMessage, HeartbeatWatchdog, WatchdogTimeouts};
 use crate::clock;
 use crate::netlink::Netlink;
 use crate::process::auxiliary_process;
-use crate::process::auxiliary_process::say;
+use crate::process::auxiliary_process::log_to_stderr;
 
 /// The command-line option that marks the child process. Its value is the parent's process ID.
 pub const CHILD_OPTION: &str = "--child-of";
@@ -42,7 +43,7 @@ pub const CHILD_OPTION: &str = "--child-of";
 pub(super) const LINK_IS_DOWN: [u8; 1] = [b'd'];
 
 /// By shell convention, a process killed by signal N has the exit code 128 + N.
-const BY_SIGNAL: i32 = 128;
+const SIGNAL_EXIT_CODE_BASE: i32 = 128;
 
 /// An error in starting or supervising the daemon process.
 #[derive(Debug, thiserror::Error)]
@@ -65,11 +66,11 @@ pub enum ParentError {
 
 /// The daemon's connection to its parent process.
 #[derive(Debug)]
-pub struct Leash {
+pub struct ParentConnection {
     socket: UnixDatagram,
 }
 
-impl Leash {
+impl ParentConnection {
     /// Takes over the socket that the parent passed as standard input, and arranges for this process to be
     /// killed when `parent` exits.
     ///
@@ -82,7 +83,7 @@ impl Leash {
             return Err(ParentError::Orphan);
         }
         // The parent blocked these signals for its signalfd, and this process inherited the mask.
-        of_interest()
+        handled_signals()
             .thread_unblock()
             .map_err(failed("unblocking signals"))?;
         let line = io::stdin().as_fd().try_clone_to_owned();
@@ -90,11 +91,11 @@ impl Leash {
             step: "standard input",
             source,
         })?);
-        Self::over(socket)
+        Self::from_socket(socket)
     }
 
     /// Wraps an existing socket.
-    pub(super) fn over(socket: UnixDatagram) -> Result<Self, ParentError> {
+    pub(super) fn from_socket(socket: UnixDatagram) -> Result<Self, ParentError> {
         socket.set_nonblocking(true).map_err(|source| ParentError::Io {
             step: "heartbeat socket",
             source,
@@ -103,14 +104,14 @@ impl Leash {
     }
 
     /// Sends a heartbeat.
-    pub fn beat(&self, beat: Beat) {
+    pub fn beat(&self, beat: HeartbeatMessage) {
         // A full socket means that the parent is stopped. It finds enough queued heartbeats when it resumes.
         let _ = self.socket.send(&beat.encode());
     }
 
     /// Notifies the parent that the daemon and its TUN device are going away.
     pub fn farewell(&self) {
-        self.beat(Beat::FAREWELL);
+        self.beat(HeartbeatMessage::SHUTDOWN);
     }
 
     /// Whether the parent has set our link down since the last call.
@@ -127,7 +128,7 @@ impl Leash {
 struct Parent {
     child: Child,
     line: UnixDatagram,
-    watch: Watch,
+    watch: HeartbeatWatchdog,
     netlink: Netlink,
     /// The index of the child's TUN device, from its heartbeats.
     interface: u32,
@@ -141,7 +142,7 @@ struct Parent {
 /// # Errors
 /// The child could not be started or monitored. It is not left running.
 pub fn run() -> Result<ExitCode, ParentError> {
-    let signals = auxiliary_process::signals(&of_interest()).map_err(failed("signalfd"))?;
+    let signals = auxiliary_process::signals(&handled_signals()).map_err(failed("signalfd"))?;
     let io = |step| move |source| ParentError::Io { step, source };
     let netlink = Netlink::open().map_err(io("netlink"))?;
     let (line, childs) = UnixDatagram::pair().map_err(io("heartbeat socket"))?;
@@ -158,7 +159,7 @@ pub fn run() -> Result<ExitCode, ParentError> {
     let mut parent = Parent {
         child,
         line,
-        watch: Watch::new(Patience::PARENT, clock::since_boot()),
+        watch: HeartbeatWatchdog::new(WatchdogTimeouts::PARENT, clock::since_boot()),
         netlink,
         interface: 0,
     };
@@ -170,7 +171,7 @@ pub fn run() -> Result<ExitCode, ParentError> {
 }
 
 /// Returns the signals that the parent forwards to the child, plus SIGCHLD.
-fn of_interest() -> SigSet {
+fn handled_signals() -> SigSet {
     [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP, Signal::SIGCHLD]
         .into_iter()
         .collect()
@@ -182,8 +183,8 @@ impl Parent {
         loop {
             self.sleep(signals)?;
             // Process received heartbeats before checking the timeout.
-            while let Some(beat) = self.next_beat() {
-                if beat == Beat::FAREWELL {
+            while let Some(beat) = self.next_heartbeat() {
+                if beat == HeartbeatMessage::SHUTDOWN {
                     self.watch.handle_farewell();
                     continue;
                 }
@@ -191,11 +192,11 @@ impl Parent {
                 self.watch.handle_beat(clock::since_boot(), beat);
             }
             while let Some(signal) = signals.read_signal().map_err(failed("signalfd"))? {
-                self.pass_on(signal.ssi_signo as i32);
+                self.forward_signal(signal.ssi_signo as i32);
             }
             if let Some(status) = self.child.try_wait().map_err(ParentError::Spawn)? {
                 if let Some(signal) = status.signal() {
-                    say(format_args!("the daemon was terminated by signal {signal}"));
+                    log_to_stderr(format_args!("the daemon was terminated by signal {signal}"));
                 }
                 return Ok(status);
             }
@@ -203,7 +204,9 @@ impl Parent {
             match self.watch.poll_output() {
                 Some(Action::LinkDown) => self.set_link_down(),
                 Some(Action::Kill) => {
-                    say("the server has been silent for a minute (no heartbeat): killing the daemon");
+                    log_to_stderr(
+                        "the server has been silent for a minute (no heartbeat): killing the daemon",
+                    );
                     // The child has not been reaped, so its PID cannot have been reused.
                     let _ = self.child.kill();
                 }
@@ -218,19 +221,19 @@ impl Parent {
             PollFd::new(self.line.as_fd(), PollFlags::POLLIN),
             PollFd::new(signals.as_fd(), PollFlags::POLLIN),
         ];
-        match poll(&mut fds, until(self.watch.poll_timeout())) {
+        match poll(&mut fds, poll_timeout_until(self.watch.poll_timeout())) {
             Ok(_) | Err(Errno::EINTR) => Ok(()),
             Err(error) => Err(failed("poll")(error)),
         }
     }
 
-    fn next_beat(&self) -> Option<Beat> {
-        let mut message = [0; Beat::BYTES];
+    fn next_heartbeat(&self) -> Option<HeartbeatMessage> {
+        let mut message = [0; HeartbeatMessage::BYTES];
         let length = self.line.recv(&mut message).ok()?;
-        Beat::decode(&message[..length])
+        HeartbeatMessage::decode(&message[..length])
     }
 
-    fn pass_on(&self, signal: i32) {
+    fn forward_signal(&self, signal: i32) {
         match Signal::try_from(signal) {
             Ok(Signal::SIGCHLD) | Err(_) => {}
             Ok(signal) => {
@@ -244,11 +247,11 @@ impl Parent {
     fn set_link_down(&mut self) {
         let silence = self.watch.silence().as_millis();
         match self.netlink.set_link(self.interface, false) {
-            Ok(()) => say(format_args!(
+            Ok(()) => log_to_stderr(format_args!(
                 "the server has been silent for {silence} ms (no heartbeat from the daemon): the TUN link \
                  was set down, so the routers send its traffic to other nodes"
             )),
-            Err(error) => say(format_args!(
+            Err(error) => log_to_stderr(format_args!(
                 "the server has been silent for {silence} ms (no heartbeat from the daemon), but the TUN \
                  link could not be set down: {error}"
             )),
@@ -259,7 +262,7 @@ impl Parent {
 }
 
 /// Converts a deadline into a timeout for poll(2).
-pub(super) fn until(due: Option<Duration>) -> PollTimeout {
+pub(super) fn poll_timeout_until(due: Option<Duration>) -> PollTimeout {
     due.map_or(PollTimeout::NONE, |due| {
         // Round up, so that the deadline has passed when poll returns.
         let left = due.saturating_sub(clock::since_boot()) + Duration::from_millis(1);
@@ -277,7 +280,7 @@ fn failed(step: &'static str) -> impl Fn(Errno) -> ParentError {
 fn exit_code(status: ExitStatus) -> ExitCode {
     let code = status
         .code()
-        .or_else(|| status.signal().map(|signal| BY_SIGNAL + signal));
+        .or_else(|| status.signal().map(|signal| SIGNAL_EXIT_CODE_BASE + signal));
     code.and_then(|code| u8::try_from(code).ok())
         .map_or(ExitCode::FAILURE, ExitCode::from)
 }
@@ -287,7 +290,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_code_is_the_childs_or_tells_the_signal() {
+    fn exit_code_is_the_childs_or_encodes_its_signal() {
         let code = |raw| exit_code(ExitStatus::from_raw(raw));
         assert_eq!(code(0), ExitCode::SUCCESS);
         assert_eq!(code(2 << 8), ExitCode::from(2));
@@ -295,11 +298,11 @@ mod tests {
     }
 
     #[test]
-    fn the_line_carries_beats_one_way_and_the_news_the_other() {
+    fn socket_carries_heartbeats_and_link_down_notifications() {
         let (parent, child) = UnixDatagram::pair().expect("a pair");
-        let leash = Leash::over(child).expect("a socket");
+        let leash = ParentConnection::from_socket(child).expect("a socket");
         assert!(!leash.link_was_set_down());
-        leash.beat(Beat::of(7));
+        leash.beat(HeartbeatMessage::of(7));
         let mut beat = [0; 4];
         assert_eq!(parent.recv(&mut beat).expect("a beat"), 4);
         assert_eq!(u32::from_ne_bytes(beat), 7);
@@ -308,7 +311,7 @@ mod tests {
         assert!(!leash.link_was_set_down());
         // A parent that does not read must not block the daemon.
         for _ in 0..10_000 {
-            leash.beat(Beat::of(7));
+            leash.beat(HeartbeatMessage::of(7));
         }
     }
 }

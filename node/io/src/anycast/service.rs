@@ -11,31 +11,31 @@ use holdfast_config::Config;
 use holdfast_protocol::Group;
 use ipnet::IpNet;
 
-use super::announcer::{Announcement, Announcer, BirdTable, OutsideChanges, Standing};
+use super::announcer::{Announcement, AnnouncementLevel, Announcer, BirdTable, SubscriberRouteChanges};
 use super::bird_config;
 use super::heartbeat::Heartbeat;
-use super::parent_process::Leash;
-use crate::{Pulses, TunLink, clock};
+use super::parent_process::ParentConnection;
+use crate::{ThreadProgressRegistry, TunLink, clock};
 
 const LOG_TARGET: &str = "holdfast::anycast::presence";
 
 /// Interval for retrying failed route updates and checking for a restored link.
-const RETRY: Duration = Duration::from_millis(100);
-/// How long [`Presence::withdraw`] waits for the kernel.
-const WITHDRAW_PATIENCE: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// How long [`AnycastService::withdraw`] waits for the kernel.
+const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Owns the heartbeat and announcer threads. Dropping it withdraws all routes and stops them.
 #[derive(Debug)]
-pub struct Presence {
+pub struct AnycastService {
     heart: Option<Heartbeat>,
-    wishes: Arc<WishBox>,
+    wishes: Arc<SharedDesiredState>,
     thread: Option<JoinHandle<()>>,
 }
 
 /// Passes the desired announcements to the announcer thread.
 #[derive(Debug, Default)]
-struct WishBox {
-    wish: Mutex<Wish>,
+struct SharedDesiredState {
+    wish: Mutex<DesiredState>,
     changed: Condvar,
 }
 
@@ -49,18 +49,19 @@ pub struct Networks {
     /// See [`Announcement::owned`].
     pub owned: BTreeSet<Group>,
     /// Changes to the networks outside the pools and blocks.
-    pub outside: OutsideChanges,
+    pub outside: SubscriberRouteChanges,
 }
 
 #[derive(Debug, Default)]
-struct Wish {
+struct DesiredState {
     announcement: Announcement,
-    outside: OutsideChanges,
-    /// Nothing is announced before the first [`Presence::set_networks`], because the kernel lacks the subscribers' routes.
+    outside: SubscriberRouteChanges,
+    /// Nothing is announced before the first [`AnycastService::set_networks`], because the kernel lacks the
+    /// subscribers' routes.
     awaits_networks: bool,
     /// When the announcement level was last confirmed, as time since boot.
     confirmed: Duration,
-    /// See [`Presence::hold_withdrawn`].
+    /// See [`AnycastService::hold_withdrawn`].
     is_held: bool,
     /// Incremented on every change. `done` is the last revision applied to the kernel.
     revision: u64,
@@ -68,13 +69,13 @@ struct Wish {
     over: bool,
 }
 
-impl WishBox {
-    fn wish(&self) -> MutexGuard<'_, Wish> {
+impl SharedDesiredState {
+    fn lock(&self) -> MutexGuard<'_, DesiredState> {
         self.wish.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Presence {
+impl AnycastService {
     /// Starts the threads, with nothing announced. If `leash` is set, heartbeats are sent to the parent
     /// process while the threads in `pulses` make progress.
     ///
@@ -83,8 +84,8 @@ impl Presence {
     pub fn start(
         config: &Config,
         link: &TunLink,
-        leash: Option<Leash>,
-        pulses: &Arc<Pulses>,
+        leash: Option<ParentConnection>,
+        pulses: &Arc<ThreadProgressRegistry>,
     ) -> io::Result<Option<Self>> {
         let Some(anycast) = &config.anycast else {
             return Ok(None);
@@ -97,8 +98,8 @@ impl Presence {
         // IPsec addresses are announced by only one node, together with its slices.
         addresses.retain(|address| !config.ipsec.addresses.contains(&address.addr()));
         let announcer = BirdTable::open(link.clone(), anycast.table, addresses, restored.clone())?;
-        let wishes = Arc::new(WishBox::default());
-        wishes.wish().awaits_networks = true;
+        let wishes = Arc::new(SharedDesiredState::default());
+        wishes.lock().awaits_networks = true;
         let at_desk = wishes.clone();
         let thread = std::thread::Builder::new()
             .name("announcer".into())
@@ -112,14 +113,14 @@ impl Presence {
 
     /// Sets the announcement level. The caller must repeat this about every 100 ms, because a level that was
     /// set before the link was restored is ignored.
-    pub fn set_standing(&self, standing: Standing) {
-        let mut wish = self.wishes.wish();
+    pub fn set_standing(&self, standing: AnnouncementLevel) {
+        let mut wish = self.wishes.lock();
         wish.confirmed = clock::since_boot();
         if wish.announcement.standing != standing {
             let name = match standing {
-                Standing::Withdrawn => "withdrawn",
-                Standing::LastResort => "last resort",
-                Standing::Ready => "ready",
+                AnnouncementLevel::Withdrawn => "withdrawn",
+                AnnouncementLevel::LastResort => "last resort",
+                AnnouncementLevel::Ready => "ready",
             };
             tracing::info!(target: LOG_TARGET, standing = name, "route announcement state changed");
             wish.announcement.standing = standing;
@@ -130,7 +131,7 @@ impl Presence {
 
     /// Withdraws all routes while `is_held` is set, regardless of [`Self::set_standing`].
     pub fn hold_withdrawn(&self, is_held: bool) {
-        let mut wish = self.wishes.wish();
+        let mut wish = self.wishes.lock();
         wish.is_held = is_held;
         wish.revision += 1;
         self.wishes.changed.notify_all();
@@ -138,7 +139,7 @@ impl Presence {
 
     /// Sets the networks that `holdfast_runtime::table::forwarding::route_sync` derives from the session table.
     pub fn set_networks(&self, networks: Networks) {
-        let mut wish = self.wishes.wish();
+        let mut wish = self.wishes.lock();
         let announcement = Announcement {
             standing: wish.announcement.standing,
             wholes: networks.wholes,
@@ -165,18 +166,18 @@ impl Presence {
     /// Stops the announcer and leaves the current routes in place for as long as the TUN device exists, even
     /// after `self` is dropped.
     pub fn leave_standing(&self) {
-        self.wishes.wish().over = true;
+        self.wishes.lock().over = true;
         self.wishes.changed.notify_all();
     }
 
     /// Withdraws all routes, and blocks until the kernel table is updated. The node keeps serving.
     pub fn withdraw(&self) {
-        self.set_standing(Standing::Withdrawn);
-        let wish = self.wishes.wish();
+        self.set_standing(AnnouncementLevel::Withdrawn);
+        let wish = self.wishes.lock();
         let (wish, timeout) = self
             .wishes
             .changed
-            .wait_timeout_while(wish, WITHDRAW_PATIENCE, |wish| wish.done < wish.revision)
+            .wait_timeout_while(wish, WITHDRAW_TIMEOUT, |wish| wish.done < wish.revision)
             .unwrap_or_else(PoisonError::into_inner);
         drop(wish);
         if timeout.timed_out() {
@@ -188,9 +189,9 @@ impl Presence {
     }
 }
 
-impl Drop for Presence {
+impl Drop for AnycastService {
     fn drop(&mut self) {
-        if !self.wishes.wish().over {
+        if !self.wishes.lock().over {
             self.withdraw();
             self.leave_standing();
         }
@@ -201,11 +202,11 @@ impl Drop for Presence {
 }
 
 /// The main loop of the announcer thread.
-fn serve(wishes: &WishBox, mut announcer: impl Announcer, restored: &AtomicU64) {
+fn serve(wishes: &SharedDesiredState, mut announcer: impl Announcer, restored: &AtomicU64) {
     let mut seen = restored.load(Ordering::Acquire);
     let mut restored_at = Duration::ZERO;
     let mut failing = false;
-    let mut wish = wishes.wish();
+    let mut wish = wishes.lock();
     while !wish.over {
         let now_restored = restored.load(Ordering::Acquire);
         if now_restored != seen {
@@ -214,12 +215,12 @@ fn serve(wishes: &WishBox, mut announcer: impl Announcer, restored: &AtomicU64) 
         }
         let mut announcement = wish.announcement.clone();
         if wish.is_held || wish.awaits_networks || wish.confirmed < restored_at {
-            announcement.standing = Standing::Withdrawn;
+            announcement.standing = AnnouncementLevel::Withdrawn;
         }
         let (revision, outside) = (wish.revision, std::mem::take(&mut wish.outside));
         drop(wish);
         let outcome = announcer.announce(&announcement, outside);
-        wish = wishes.wish();
+        wish = wishes.lock();
         match &outcome {
             Ok(false) => continue,
             Ok(true) => {
@@ -234,7 +235,7 @@ fn serve(wishes: &WishBox, mut announcer: impl Announcer, restored: &AtomicU64) 
         if !wish.over && (wish.revision == revision || failing) {
             wish = wishes
                 .changed
-                .wait_timeout(wish, RETRY)
+                .wait_timeout(wish, RETRY_INTERVAL)
                 .unwrap_or_else(PoisonError::into_inner)
                 .0;
         }
@@ -248,13 +249,17 @@ mod tests {
 
     /// A mock that records the last announcement, after failing a configurable number of times.
     #[derive(Clone, Default)]
-    struct Notes {
+    struct MockAnnouncer {
         last: Arc<Mutex<Option<Announcement>>>,
         failures: Arc<AtomicU64>,
     }
 
-    impl Announcer for Notes {
-        fn announce(&mut self, wanted: &Announcement, _: OutsideChanges) -> Result<bool, AnnounceError> {
+    impl Announcer for MockAnnouncer {
+        fn announce(
+            &mut self,
+            wanted: &Announcement,
+            _: SubscriberRouteChanges,
+        ) -> Result<bool, AnnounceError> {
             let fails = |left: u64| left.checked_sub(1);
             if self
                 .failures
@@ -273,19 +278,19 @@ mod tests {
         }
     }
 
-    struct Bench {
-        presence: Presence,
-        notes: Notes,
+    struct AnycastFixture {
+        presence: AnycastService,
+        notes: MockAnnouncer,
         restored: Arc<AtomicU64>,
     }
 
-    impl Bench {
+    impl AnycastFixture {
         fn new() -> Self {
-            let (notes, restored) = (Notes::default(), Arc::new(AtomicU64::new(0)));
-            let wishes = Arc::new(WishBox::default());
+            let (notes, restored) = (MockAnnouncer::default(), Arc::new(AtomicU64::new(0)));
+            let wishes = Arc::new(SharedDesiredState::default());
             let (at_desk, announcer, count) = (wishes.clone(), notes.clone(), restored.clone());
             let thread = std::thread::spawn(move || serve(&at_desk, announcer, &count));
-            let presence = Presence {
+            let presence = AnycastService {
                 heart: None,
                 wishes,
                 thread: Some(thread),
@@ -298,7 +303,7 @@ mod tests {
         }
 
         #[track_caller]
-        fn wait_for(&self, standing: Standing, slices: usize) {
+        fn wait_for(&self, standing: AnnouncementLevel, slices: usize) {
             for _ in 0..1000 {
                 let last = self.notes.last.lock().expect("no panic").clone();
                 if last.is_some_and(|last| last.standing == standing && last.slices.len() == slices) {
@@ -311,49 +316,49 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wished_is_announced_and_tried_again() {
-        let bench = Bench::new();
-        bench.wait_for(Standing::Withdrawn, 0);
+    fn failed_announcement_is_retried() {
+        let bench = AnycastFixture::new();
+        bench.wait_for(AnnouncementLevel::Withdrawn, 0);
         bench.notes.failures.store(3, Ordering::Relaxed);
-        bench.presence.set_standing(Standing::Ready);
+        bench.presence.set_standing(AnnouncementLevel::Ready);
         bench.presence.set_networks(Networks {
             slices: ["100.64.1.0/24".parse().expect("a prefix")].into(),
             ..Networks::default()
         });
-        bench.wait_for(Standing::Ready, 1);
+        bench.wait_for(AnnouncementLevel::Ready, 1);
         bench.presence.withdraw();
-        bench.wait_for(Standing::Withdrawn, 1);
+        bench.wait_for(AnnouncementLevel::Withdrawn, 1);
     }
 
     #[test]
-    fn what_was_said_before_the_link_was_restored_does_not_count() {
-        let bench = Bench::new();
-        bench.presence.set_standing(Standing::Ready);
-        bench.wait_for(Standing::Ready, 0);
+    fn level_must_be_confirmed_after_the_link_is_restored() {
+        let bench = AnycastFixture::new();
+        bench.presence.set_standing(AnnouncementLevel::Ready);
+        bench.wait_for(AnnouncementLevel::Ready, 0);
         bench.restored.fetch_add(1, Ordering::Release);
-        bench.wait_for(Standing::Withdrawn, 0);
-        bench.presence.set_standing(Standing::Ready);
-        bench.wait_for(Standing::Ready, 0);
+        bench.wait_for(AnnouncementLevel::Withdrawn, 0);
+        bench.presence.set_standing(AnnouncementLevel::Ready);
+        bench.wait_for(AnnouncementLevel::Ready, 0);
     }
 
     #[test]
-    fn a_hold_outranks_the_standing_until_it_is_released() {
-        let bench = Bench::new();
-        bench.presence.set_standing(Standing::Ready);
-        bench.wait_for(Standing::Ready, 0);
+    fn hold_overrides_the_announcement_level_until_released() {
+        let bench = AnycastFixture::new();
+        bench.presence.set_standing(AnnouncementLevel::Ready);
+        bench.wait_for(AnnouncementLevel::Ready, 0);
         bench.presence.hold_withdrawn(true);
-        bench.presence.set_standing(Standing::LastResort);
-        bench.wait_for(Standing::Withdrawn, 0);
+        bench.presence.set_standing(AnnouncementLevel::LastResort);
+        bench.wait_for(AnnouncementLevel::Withdrawn, 0);
         bench.presence.hold_withdrawn(false);
-        bench.wait_for(Standing::LastResort, 0);
+        bench.wait_for(AnnouncementLevel::LastResort, 0);
     }
 
     #[test]
-    fn an_end_withdraws() {
-        let Bench { presence, notes, .. } = Bench::new();
-        presence.set_standing(Standing::Ready);
+    fn dropping_the_service_withdraws_all_routes() {
+        let AnycastFixture { presence, notes, .. } = AnycastFixture::new();
+        presence.set_standing(AnnouncementLevel::Ready);
         drop(presence);
         let last = notes.last.lock().expect("no panic").clone();
-        assert_eq!(last.expect("announced").standing, Standing::Withdrawn);
+        assert_eq!(last.expect("announced").standing, AnnouncementLevel::Withdrawn);
     }
 }

@@ -1,20 +1,22 @@
 //! Selects the pool slices that this node announces in addition to the whole pool.
 //!
-//! Every node announces the whole pool, so a packet for any subscriber always reaches a live node. In the steady state,
-//! the packet should go directly to the owner of the subscriber's tunnel. The owner therefore also announces the
-//! *slices* that contain its subscribers, and the longer prefix wins. When the owner dies, its slices vanish and the
-//! pool's aggregate takes the traffic, without waiting for a failover.
+//! Every node announces the whole pool, so a packet for any subscriber always reaches a live node. In the
+//! steady state, the packet should go directly to the owner of the subscriber's tunnel. The owner therefore
+//! also announces the *slices* that contain its subscribers, and the longer prefix wins. When the owner dies,
+//! its slices vanish and the pool's aggregate takes the traffic, without waiting for a failover.
 //!
-//! A slice belongs to the tunnel group that uses most of its addresses (the lowest group in a tie), and that group's
-//! owner announces it. Every node computes the same result from the same table, so each slice has one announcer and no
-//! messages are needed. [`holdfast_config::pool_slices`] divides the pools, and address allocation keeps most addresses of a
-//! slice in the group that it is meant for. Addresses outside the pools are left to [`super::Outside`].
+//! A slice belongs to the tunnel group that uses most of its addresses (the lowest group in a tie), and that
+//! group's owner announces it. Every node computes the same result from the same table, so each slice has one
+//! announcer and no messages are needed. [`holdfast_config::pool_slices`] divides the pools, and address
+//! allocation keeps most addresses of a slice in the group that it is meant for. Addresses outside the pools
+//! are left to [`super::SubscriberRoutes`].
 //!
-//! This module does no I/O. It is updated incrementally, so each session costs one update instead of a full scan.
+//! This module does no I/O. It is updated incrementally, so each session costs one update instead of a full
+//! scan.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_config::pool_slices::{slice, slice_of_units};
+use holdfast_config::pool_slices::{ipv6_slice_containing, slice};
 use holdfast_protocol::Group;
 use ipnet::{IpNet, Ipv6Net};
 
@@ -52,7 +54,7 @@ impl Slices {
             count @ 2.. => *count -= 1,
             _ => _ = users.remove(&group),
         }
-        match belongs_to(users) {
+        match majority_group(users) {
             Some(group) => self.groups.insert(slice, group) != Some(group),
             None => {
                 self.users.remove(&slice);
@@ -79,7 +81,7 @@ impl Slices {
             .prefix_pools
             .iter()
             .find(|(pool, _)| pool.contains(&prefix))?;
-        let slice = slice_of_units(*pool, *unit, prefix);
+        let slice = ipv6_slice_containing(*pool, *unit, prefix);
         // A fixed prefix can be larger than a slice.
         Some(if slice.contains(&prefix) {
             slice.into()
@@ -90,7 +92,7 @@ impl Slices {
 }
 
 /// Returns the group with the most addresses. The lowest group wins a tie.
-fn belongs_to(groups: &BTreeMap<Group, u32>) -> Option<Group> {
+fn majority_group(groups: &BTreeMap<Group, u32>) -> Option<Group> {
     // `max_by_key` returns the last of equal elements.
     groups
         .iter()
@@ -133,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slice_has_one_announcer_that_of_the_group_with_most_of_it() {
+    fn slice_belongs_to_the_group_with_most_of_its_addresses() {
         let mut slices = Slices::new(vec![net("100.64.0.0/16")], Vec::new());
         for (address, group) in [("100.64.1.1/32", 7), ("100.64.1.2/32", 3), ("100.64.2.1/32", 7)] {
             assert!(slices.set(net(address), Group::new(group), true));
@@ -148,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_removed_is_withdrawn_and_what_never_was_changes_nothing() {
+    fn empty_slice_is_withdrawn_and_unknown_removals_are_ignored() {
         let (mut slices, address) = (
             Slices::new(vec![net("100.64.0.0/16")], Vec::new()),
             net("100.64.1.1/32"),

@@ -24,7 +24,7 @@ pub type Rank = (u32, Reverse<u64>, SessionIds);
 
 /// The subscriber networks outside all pools and blocks, with the sessions that claim them.
 #[derive(Clone, Debug, Default)]
-pub struct Outside {
+pub struct SubscriberRoutes {
     pools: Vec<IpNet>,
     wholes: BTreeSet<IpNet>,
     /// The configured pools and blocks.
@@ -38,7 +38,7 @@ pub struct Outside {
     changed: Vec<IpNet>,
 }
 
-impl Outside {
+impl SubscriberRoutes {
     /// Sets the pools and blocks, and forgets all sessions. Add them again, and then call [`Self::forget_unused`].
     pub fn configure(&mut self, pools: &[IpNet], blocks: &[IpNet]) {
         let mut before = std::mem::take(self);
@@ -138,8 +138,11 @@ mod tests {
     }
 
     #[test]
-    fn what_a_pool_or_a_block_covers_needs_no_route_of_its_own() {
-        let (mut outside, wholes) = (Outside::default(), ["100.64.0.0/16", "2001:db8::/32"].map(net));
+    fn network_inside_a_pool_or_block_gets_no_route_of_its_own() {
+        let (mut outside, wholes) = (
+            SubscriberRoutes::default(),
+            ["100.64.0.0/16", "2001:db8::/32"].map(net),
+        );
         outside.configure(&wholes[..1], &wholes[1..]);
         assert_eq!(outside.take_changed(), wholes);
         let all = [
@@ -162,7 +165,7 @@ mod tests {
 
     #[test]
     fn the_owner_of_the_lower_metric_announces_and_the_other_takes_over() {
-        let (mut outside, route) = (Outside::default(), net("192.0.2.0/28"));
+        let (mut outside, route) = (SubscriberRoutes::default(), net("192.0.2.0/28"));
         let mut set = |rank, is_gained| {
             outside.set(route, rank, is_gained);
             assert_eq!(outside.networks(), 1);
@@ -177,7 +180,10 @@ mod tests {
 
     #[test]
     fn a_removed_pool_stays_while_it_is_used_but_a_removed_block_goes_at_once() {
-        let (mut outside, pools) = (Outside::default(), ["10.0.0.0/24", "10.9.0.0/24"].map(net));
+        let (mut outside, pools) = (
+            SubscriberRoutes::default(),
+            ["10.0.0.0/24", "10.9.0.0/24"].map(net),
+        );
         outside.configure(&pools, &[net("10.5.0.0/24")]);
         outside.configure(&[], &[]);
         let used = ["10.0.0.7/32", "10.0.0.16/28", "10.5.0.1/32"].map(net);

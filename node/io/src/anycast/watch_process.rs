@@ -1,12 +1,14 @@
-//! The watch process (`holdfast anycast watch`), which runs next to BIRD and withdraws the routes of a frozen daemon.
+//! The watch process (`holdfast anycast watch`), which runs next to BIRD and withdraws the routes of a frozen
+//! daemon.
 //!
-//! The parent process takes a hung daemon off the network. But a paused container or a frozen cgroup freezes both of
-//! them, while BIRD keeps announcing from its own container. The watch process therefore runs where BIRD runs, and
-//! shares only the network namespace with the daemon. It receives the same heartbeats over its own connection
-//! ([`watch_socket`](super::watch_socket)), waits slightly longer than the parent process, and then sets the TUN link down. It never
-//! kills a process, and its own exit changes nothing.
+//! The parent process takes a hung daemon off the network. But a paused container or a frozen cgroup freezes
+//! both of them, while BIRD keeps announcing from its own container. The watch process therefore runs where
+//! BIRD runs, and shares only the network namespace with the daemon. It receives the same heartbeats over its
+//! own connection ([`watch_socket`](super::watch_socket)), waits slightly longer than the parent process, and
+//! then sets the TUN link down. It never kills a process, and its own exit changes nothing.
 //!
-//! A watch process that starts while the daemon is already frozen has received no heartbeat, and does nothing.
+//! A watch process that starts while the daemon is already frozen has received no heartbeat, and does
+//! nothing.
 
 use std::io;
 use std::os::fd::AsFd;
@@ -17,12 +19,12 @@ use nix::poll::{PollFd, PollFlags, poll};
 use nix::sys::signal::Signal;
 use nix::sys::signalfd::SignalFd;
 
-use super::parent_process::until;
-use super::watch_socket::{self, FromServer, Listener, Word};
-use super::watchdog::{Action, Beat, Patience, Watch};
+use super::parent_process::poll_timeout_until;
+use super::watch_socket::{self, DaemonConnection, DaemonMessage, Listener};
+use super::watchdog::{Action, HeartbeatMessage, HeartbeatWatchdog, WatchdogTimeouts};
 use crate::clock;
 use crate::netlink::Netlink;
-use crate::process::auxiliary_process::{self, say};
+use crate::process::auxiliary_process::{self, log_to_stderr};
 
 /// No interface has this index.
 const NO_INTERFACE: u32 = i32::MAX as u32;
@@ -56,18 +58,18 @@ pub enum WatchError {
     },
 }
 
-struct Beside {
+struct WatchProcess {
     device: String,
     listener: Listener,
-    server: Option<FromServer>,
+    server: Option<DaemonConnection>,
     /// A connection that has sent no heartbeat yet. It may be a second watch process that only checks whether
     /// this one exists.
-    newcomer: Option<FromServer>,
+    newcomer: Option<DaemonConnection>,
     /// Whether the daemon's connection has been logged.
     greeted: bool,
     /// Whether a connection from another user has been logged. That is logged only once.
     refused: bool,
-    watch: Watch,
+    watch: HeartbeatWatchdog,
     netlink: Netlink,
     /// The index of the daemon's TUN device, from its heartbeats.
     interface: u32,
@@ -96,20 +98,20 @@ pub fn run(device: &str) -> Result<(), WatchError> {
         },
     })?;
     let now = clock::since_boot();
-    let mut beside = Beside {
+    let mut beside = WatchProcess {
         device: device.to_owned(),
         listener,
         server: None,
         newcomer: None,
         greeted: false,
         refused: false,
-        watch: Watch::new(Patience::BESIDE_BIRD, now),
+        watch: HeartbeatWatchdog::new(WatchdogTimeouts::BESIDE_BIRD, now),
         netlink,
         interface: 0,
         silent_since: None,
         heard: now,
     };
-    say(format_args!(
+    log_to_stderr(format_args!(
         "waiting for heartbeats from the daemon with TUN device {device} in this network namespace"
     ));
     beside.serve(&signals)
@@ -129,7 +131,7 @@ fn permitted_netlink() -> Result<Netlink, WatchError> {
     }
 }
 
-impl Beside {
+impl WatchProcess {
     /// Runs the main loop until a signal arrives.
     fn serve(&mut self, signals: &SignalFd) -> Result<(), WatchError> {
         loop {
@@ -139,8 +141,8 @@ impl Beside {
             }
             // Process received heartbeats before checking the timeout.
             self.accept();
-            self.hear();
-            self.hear_newcomer();
+            self.read_heartbeats();
+            self.read_pending_connection();
             self.watch.handle_timeout(clock::since_boot());
             match self.watch.poll_output() {
                 Some(Action::LinkDown) => self.set_link_down(),
@@ -158,7 +160,7 @@ impl Beside {
         ];
         let servers = self.server.iter().chain(&self.newcomer);
         fds.extend(servers.map(|server| PollFd::new(server.as_fd(), PollFlags::POLLIN)));
-        match poll(&mut fds, until(self.watch.poll_timeout())) {
+        match poll(&mut fds, poll_timeout_until(self.watch.poll_timeout())) {
             Ok(_) | Err(Errno::EINTR) => Ok(()),
             Err(error) => Err(failed("poll")(error)),
         }
@@ -169,12 +171,12 @@ impl Beside {
         match self.listener.accept() {
             // A daemon whose connection is dropped here reconnects with its next heartbeat.
             Some(Ok(newcomer)) => {
-                self.hear_newcomer();
+                self.read_pending_connection();
                 self.newcomer = Some(newcomer);
             }
             Some(Err(uid)) if !self.refused => {
                 self.refused = true;
-                say(format_args!(
+                log_to_stderr(format_args!(
                     "ignoring a process of user {uid}, which is neither root nor the user of this watch \
                      process; if that process is the daemon, run the watch process as the same user"
                 ));
@@ -183,12 +185,12 @@ impl Beside {
         }
     }
 
-    fn hear(&mut self) {
+    fn read_heartbeats(&mut self) {
         while let Some(server) = &self.server {
             match server.hear() {
                 None => return,
-                Some(Word::Beat(beat)) => self.handle_beat(beat),
-                Some(Word::Farewell) => {
+                Some(DaemonMessage::Beat(beat)) => self.handle_beat(beat),
+                Some(DaemonMessage::Farewell) => {
                     // The TUN device disappears with the daemon, so there is nothing to do or log.
                     self.watch.handle_farewell();
                     self.silent_since = None;
@@ -200,30 +202,30 @@ impl Beside {
 
     /// Reads from the pending connection. A daemon reconnects only after its previous connection or process
     /// has ended, so the first heartbeat makes this connection replace the old one.
-    fn hear_newcomer(&mut self) {
-        match self.newcomer.as_ref().and_then(FromServer::hear) {
+    fn read_pending_connection(&mut self) {
+        match self.newcomer.as_ref().and_then(DaemonConnection::hear) {
             None => {}
-            Some(Word::Farewell) => self.newcomer = None,
-            Some(Word::Beat(beat)) => {
-                self.hear();
+            Some(DaemonMessage::Farewell) => self.newcomer = None,
+            Some(DaemonMessage::Beat(beat)) => {
+                self.read_heartbeats();
                 (self.server, self.greeted) = (self.newcomer.take(), false);
                 self.handle_beat(beat);
             }
         }
     }
 
-    fn handle_beat(&mut self, beat: Beat) {
+    fn handle_beat(&mut self, beat: HeartbeatMessage) {
         self.interface = beat.interface;
         self.heard = clock::since_boot();
         self.watch.handle_beat(self.heard, beat);
-        self.greet();
+        self.log_heartbeat_start();
     }
 
     /// Logs the first heartbeat of a connection, and the resumption of heartbeats after a timeout.
-    fn greet(&mut self) {
+    fn log_heartbeat_start(&mut self) {
         if let Some(since) = self.silent_since.take() {
             let seconds = (self.heard - since).as_secs_f64();
-            say(format_args!(
+            log_to_stderr(format_args!(
                 "heartbeats resumed after {seconds:.1} s; the daemon will set its link up again"
             ));
         }
@@ -234,10 +236,10 @@ impl Beside {
         let device = &self.device;
         match server.pid {
             // The daemon is in another PID namespace.
-            0 => say(format_args!(
+            0 => log_to_stderr(format_args!(
                 "receiving heartbeats from the daemon with TUN device {device}"
             )),
-            pid => say(format_args!(
+            pid => log_to_stderr(format_args!(
                 "receiving heartbeats from the daemon with TUN device {device}, process {pid}"
             )),
         }
@@ -252,11 +254,11 @@ impl Beside {
         let silence = self.watch.silence().as_millis();
         let device = &self.device;
         match outcome {
-            Ok(()) => say(format_args!(
+            Ok(()) => log_to_stderr(format_args!(
                 "the server has been silent for {silence} ms (no heartbeat from the daemon): link {device} \
                  was set down, so the routers send its traffic to other nodes"
             )),
-            Err(error) => say(format_args!(
+            Err(error) => log_to_stderr(format_args!(
                 "the server has been silent for {silence} ms (no heartbeat from the daemon), but link \
                  {device} could not be set down: {error}"
             )),

@@ -1,10 +1,10 @@
-//! The connection between the daemon and the watch process. As with the parent process, heartbeats go in one direction
-//! and "link is down" notifications in the other.
+//! The connection between the daemon and the watch process. As with the parent process, heartbeats go in one
+//! direction and "link is down" notifications in the other.
 //!
-//! The connection is a [local socket](crate::process::unix_socket) that is named after the TUN interface. The watch process
-//! listens and the daemon connects, so either may start first or restart. Each end checks the other's user: a fake
-//! daemon could send heartbeats for a dead one, and a fake watch process could make the daemon restore its link
-//! repeatedly.
+//! The connection is a [local socket](crate::process::unix_socket) that is named after the TUN interface. The
+//! watch process listens and the daemon connects, so either may start first or restart. Each end checks the
+//! other's user: a fake daemon could send heartbeats for a dead one, and a fake watch process could make the
+//! daemon restore its link repeatedly.
 
 use std::io::{self, Read};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -13,21 +13,22 @@ use std::thread::JoinHandle;
 use socket2::Socket;
 
 use super::parent_process::LINK_IS_DOWN;
-use super::watchdog::Beat;
-use crate::process::unix_socket::{self, Search, is_ours, peer};
+use super::watchdog::HeartbeatMessage;
+use crate::process::unix_socket::{self, Search, is_trusted_user, peer};
 
 const LOG_TARGET: &str = "holdfast::anycast::line";
 
 /// Number of heartbeats (one second) between searches for a watch process that could not bind its default
 /// socket name.
-const BEATS_PER_SEARCH: u32 = 10;
+const HEARTBEATS_PER_SEARCH: u32 = 10;
 
 /// The daemon's connection to the watch process.
 #[derive(Debug)]
-pub struct ToWatch {
+pub struct WatchConnection {
     name: String,
     socket: Option<Socket>,
-    /// A search takes longer the more sockets other users open, and a late heartbeat takes the node off the network. So it has its own thread.
+    /// A search takes longer the more sockets other users open, and a late heartbeat takes the node off the
+    /// network. So it has its own thread.
     search: Option<JoinHandle<Search>>,
     /// Heartbeats until the next search.
     search_in: u32,
@@ -43,7 +44,7 @@ pub struct Listener {
 
 /// The watch process's end of a connection from a daemon.
 #[derive(Debug)]
-pub struct FromServer {
+pub struct DaemonConnection {
     socket: Socket,
     /// The daemon's process ID, or 0 if it is in another PID namespace.
     pub pid: i32,
@@ -51,9 +52,9 @@ pub struct FromServer {
 
 /// A message from the daemon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Word {
+pub enum DaemonMessage {
     /// A heartbeat.
-    Beat(Beat),
+    Beat(HeartbeatMessage),
     /// The daemon is shutting down or has exited.
     Farewell,
 }
@@ -63,7 +64,7 @@ pub fn name(device: &str) -> String {
     format!("holdfast-watch-{device}")
 }
 
-impl ToWatch {
+impl WatchConnection {
     /// Creates the connection for the daemon with this TUN device. It connects with the first heartbeat.
     pub fn new(device: &str) -> Self {
         Self {
@@ -81,18 +82,18 @@ impl ToWatch {
     }
 
     /// Sends a heartbeat. Never blocks.
-    pub fn beat(&mut self, beat: Beat) {
+    pub fn beat(&mut self, beat: HeartbeatMessage) {
         // Collect the search result even while connected, so that an unneeded connection is closed.
         let found = self.finish_search();
         if self.socket.is_none() {
             self.socket = found.or_else(|| self.connect());
         }
-        self.say(beat);
+        self.send(beat);
     }
 
     /// Notifies the watch process that the daemon and its TUN device are going away.
     pub fn farewell(&self) {
-        self.say(Beat::FAREWELL);
+        self.send(HeartbeatMessage::SHUTDOWN);
     }
 
     /// Returns whether the watch process has set the link down since the last call.
@@ -116,7 +117,7 @@ impl ToWatch {
         said
     }
 
-    fn say(&self, beat: Beat) {
+    fn send(&self, beat: HeartbeatMessage) {
         if let Some(socket) = &self.socket {
             // Ignore errors: a full socket means that the watch process is not reading, and a closed one is
             // detected on the next read.
@@ -133,9 +134,9 @@ impl ToWatch {
         let socket = unix_socket::find_at_once(&self.name);
         self.search_in = self.search_in.saturating_sub(1);
         if socket.is_none() && self.search_in == 0 {
-            self.search_in = BEATS_PER_SEARCH;
+            self.search_in = HEARTBEATS_PER_SEARCH;
             let (name, thread) = (self.name.clone(), std::thread::Builder::new());
-            let search = move || unix_socket::find(&name, is_ours);
+            let search = move || unix_socket::find(&name, is_trusted_user);
             // If no thread can be started now, the next search tries again.
             self.search = thread.name("find-watch".into()).spawn(search).ok();
         }
@@ -171,30 +172,30 @@ impl Listener {
     }
 
     /// Accepts the next connection. A connection from another user is closed, and `Err` holds that user's ID.
-    pub fn accept(&self) -> Option<Result<FromServer, u32>> {
+    pub fn accept(&self) -> Option<Result<DaemonConnection, u32>> {
         let (socket, _) = self.socket.accept().ok()?;
         socket.set_nonblocking(true).ok()?;
         let (uid, pid) = peer(&socket).ok()?;
-        Some(if is_ours(uid) {
-            Ok(FromServer { socket, pid })
+        Some(if is_trusted_user(uid) {
+            Ok(DaemonConnection { socket, pid })
         } else {
             Err(uid)
         })
     }
 }
 
-impl FromServer {
+impl DaemonConnection {
     /// Returns the next received message, without blocking.
-    pub fn hear(&self) -> Option<Word> {
-        let mut message = [0; Beat::BYTES];
+    pub fn hear(&self) -> Option<DaemonMessage> {
+        let mut message = [0; HeartbeatMessage::BYTES];
         match (&self.socket)
             .read(&mut message)
-            .map(|length| Beat::decode(&message[..length]))
+            .map(|length| HeartbeatMessage::decode(&message[..length]))
         {
-            Ok(Some(beat)) if beat != Beat::FAREWELL => Some(Word::Beat(beat)),
+            Ok(Some(beat)) if beat != HeartbeatMessage::SHUTDOWN => Some(DaemonMessage::Beat(beat)),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => None,
             // The connection is closed, or the peer is not a Holdfast daemon.
-            Ok(_) | Err(_) => Some(Word::Farewell),
+            Ok(_) | Err(_) => Some(DaemonMessage::Farewell),
         }
     }
 
@@ -211,7 +212,7 @@ impl AsFd for Listener {
     }
 }
 
-impl AsFd for FromServer {
+impl AsFd for DaemonConnection {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.socket.as_fd()
     }
@@ -226,15 +227,15 @@ mod tests {
         format!("{role}-{}", std::process::id())
     }
 
-    fn accepted(listener: &Listener) -> FromServer {
+    fn accepted(listener: &Listener) -> DaemonConnection {
         let server = listener.accept().expect("it has connected");
         server.expect("it is our own user's")
     }
 
     /// Sends heartbeats until one has arrived; a search may take some.
-    fn connected(server: &mut ToWatch, listener: &Listener) -> FromServer {
+    fn connected(server: &mut WatchConnection, listener: &Listener) -> DaemonConnection {
         for _ in 0..60_000 {
-            server.beat(Beat::of(7));
+            server.beat(HeartbeatMessage::of(7));
             if server.socket.is_some() {
                 return accepted(listener);
             }
@@ -244,45 +245,49 @@ mod tests {
     }
 
     #[test]
-    fn a_watch_whose_name_is_taken_is_found() {
+    fn watch_process_is_found_if_its_socket_name_is_taken() {
         let device = device("squatted");
         let taken = unix_socket::open().expect("a socket");
         let address = unix_socket::address(&name(&device)).expect("a name");
         taken.bind(&address).expect("the name is free");
         let listener = Listener::open(&device).expect("it uses another name");
-        let watch = connected(&mut ToWatch::new(&device), &listener);
-        assert_eq!(watch.hear(), Some(Word::Beat(Beat::of(7))));
+        let watch = connected(&mut WatchConnection::new(&device), &listener);
+        assert_eq!(watch.hear(), Some(DaemonMessage::Beat(HeartbeatMessage::of(7))));
     }
 
     #[test]
-    fn beats_go_one_way_and_the_news_the_other() {
+    fn socket_carries_heartbeats_and_link_down_notifications() {
         let device = device("news");
         let listener = Listener::open(&device).expect("the name is free");
-        let mut server = ToWatch::new(&device);
+        let mut server = WatchConnection::new(&device);
         assert!(listener.accept().is_none());
-        server.beat(Beat::of(7));
-        server.beat(Beat::of(8));
+        server.beat(HeartbeatMessage::of(7));
+        server.beat(HeartbeatMessage::of(8));
         let watch = accepted(&listener);
         assert_eq!(watch.pid, std::process::id() as i32);
         assert_eq!(
             [watch.hear(), watch.hear(), watch.hear()],
-            [Some(Word::Beat(Beat::of(7))), Some(Word::Beat(Beat::of(8))), None]
+            [
+                Some(DaemonMessage::Beat(HeartbeatMessage::of(7))),
+                Some(DaemonMessage::Beat(HeartbeatMessage::of(8))),
+                None
+            ]
         );
         assert!(!server.link_was_set_down());
         watch.tell_link_is_down();
         assert!(server.link_was_set_down());
         assert!(!server.link_was_set_down());
         server.farewell();
-        assert_eq!(watch.hear(), Some(Word::Farewell));
+        assert_eq!(watch.hear(), Some(DaemonMessage::Farewell));
         drop(server);
-        assert_eq!(watch.hear(), Some(Word::Farewell));
+        assert_eq!(watch.hear(), Some(DaemonMessage::Farewell));
     }
 
     #[test]
-    fn either_end_may_come_first_and_again() {
+    fn either_end_can_start_first_and_reconnect() {
         let device = device("again");
-        let mut server = ToWatch::new(&device);
-        server.beat(Beat::of(7));
+        let mut server = WatchConnection::new(&device);
+        server.beat(HeartbeatMessage::of(7));
         assert!(!server.link_was_set_down(), "nobody listens");
         for _ in 0..2 {
             let listener = Listener::open(&device).expect("the name is free again");
@@ -296,20 +301,22 @@ mod tests {
     }
 
     #[test]
-    fn a_watch_that_does_not_read_stops_nobody() {
+    fn stalled_watch_process_does_not_block_the_daemon() {
         let device = device("deaf");
         let listener = Listener::open(&device).expect("the name is free");
-        let mut server = ToWatch::new(&device);
+        let mut server = WatchConnection::new(&device);
         for _ in 0..10_000 {
-            server.beat(Beat::of(7));
+            server.beat(HeartbeatMessage::of(7));
         }
-        let mut others: Vec<_> = (0..100).map(|_| ToWatch::new(&device)).collect();
-        others.iter_mut().for_each(|other| other.beat(Beat::of(7)));
+        let mut others: Vec<_> = (0..100).map(|_| WatchConnection::new(&device)).collect();
+        others
+            .iter_mut()
+            .for_each(|other| other.beat(HeartbeatMessage::of(7)));
         drop(listener);
     }
 
     #[test]
-    fn a_name_is_taken_once() {
+    fn second_listener_for_a_device_is_rejected() {
         let device = device("taken");
         let _first = Listener::open(&device).expect("the name is free");
         let second = Listener::open(&device).expect_err("it is taken");

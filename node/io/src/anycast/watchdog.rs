@@ -1,5 +1,5 @@
-//! The heartbeat timeout state machine of the parent process and the watch process. It does no I/O: it takes the time
-//! and returns an action.
+//! The heartbeat timeout state machine of the parent process and the watch process. It does no I/O: it takes
+//! the time and returns an action.
 //!
 //! ```text
 //!               heartbeat          timeout -> set the link down            long timeout -> kill
@@ -8,35 +8,35 @@
 //!                               +-------------- heartbeat --------------+
 //! ```
 //!
-//! [`Patience`] holds the timeouts. None applies before the first heartbeat: a starting daemon has no TUN interface
-//! yet, and replaying a long log can take any time. If the monitoring process was itself delayed, it restarts the
-//! timeout, but only once.
+//! [`WatchdogTimeouts`] holds the timeouts. None applies before the first heartbeat: a starting daemon has no
+//! TUN interface yet, and replaying a long log can take any time. If the monitoring process was itself
+//! delayed, it restarts the timeout, but only once.
 
 use std::time::Duration;
 
 /// The interval between the heartbeats of a healthy daemon.
-pub const BEAT: Duration = Duration::from_millis(100);
+pub const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 /// If a timeout is handled more than this late, the monitoring process was itself delayed.
-const LATE: Duration = Duration::from_millis(50);
+const LATE_WAKEUP_THRESHOLD: Duration = Duration::from_millis(50);
 
 /// The heartbeat timeout of a node that no other can replace. If all members stall, withdrawing each in turn
 /// only adds outages.
-const INDISPENSABLE_SILENCE: Duration = Duration::from_secs(3);
+const INDISPENSABLE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The contents of a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Beat {
+pub struct HeartbeatMessage {
     /// The index of the daemon's TUN device.
     pub interface: u32,
-    /// See [`crate::Condition`].
+    /// See [`crate::HealthAssessment`].
     pub is_indispensable: bool,
 }
 
-impl Beat {
+impl HeartbeatMessage {
     /// Maximum length of an encoded message.
     pub(super) const BYTES: usize = 5;
     /// The message that a daemon sends when it shuts down. No interface has index 0.
-    pub(super) const FAREWELL: Self = Self::of(0);
+    pub(super) const SHUTDOWN: Self = Self::of(0);
 
     /// The heartbeat of a node that other nodes can replace.
     pub const fn of(interface: u32) -> Self {
@@ -63,14 +63,14 @@ impl Beat {
 
 /// The heartbeat timeouts of a monitoring process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Patience {
+pub struct WatchdogTimeouts {
     /// The time without heartbeats after which the link is set down.
     pub silence: Duration,
     /// The time without heartbeats after which the daemon is killed. `None` means never.
     pub dead: Option<Duration>,
 }
 
-impl Patience {
+impl WatchdogTimeouts {
     /// The timeouts of the parent process, which sets the link down after three missed heartbeats.
     pub const PARENT: Self = Self {
         silence: Duration::from_millis(300),
@@ -103,8 +103,8 @@ enum State {
 
 /// Tracks a daemon's heartbeats and detects timeouts.
 #[derive(Debug)]
-pub struct Watch {
-    patience: Patience,
+pub struct HeartbeatWatchdog {
+    patience: WatchdogTimeouts,
     state: State,
     /// The start of the current timeout: the last heartbeat, or this process's own late wake-up.
     heard: Duration,
@@ -116,9 +116,9 @@ pub struct Watch {
     order: Option<Action>,
 }
 
-impl Watch {
+impl HeartbeatWatchdog {
     /// Creates the state for a daemon that has not sent a heartbeat yet.
-    pub fn new(patience: Patience, now: Duration) -> Self {
+    pub fn new(patience: WatchdogTimeouts, now: Duration) -> Self {
         Self {
             patience,
             state: State::Unheard,
@@ -130,7 +130,7 @@ impl Watch {
     }
 
     /// Records a heartbeat.
-    pub fn handle_beat(&mut self, now: Duration, beat: Beat) {
+    pub fn handle_beat(&mut self, now: Duration, beat: HeartbeatMessage) {
         self.is_indispensable = beat.is_indispensable;
         self.heard = now;
         self.extended = false;
@@ -149,7 +149,7 @@ impl Watch {
         };
     }
 
-    /// Handles the deadline from [`Watch::poll_timeout`]. Received heartbeats must be handled first.
+    /// Handles the deadline from [`HeartbeatWatchdog::poll_timeout`]. Received heartbeats must be handled first.
     pub fn handle_timeout(&mut self, now: Duration) {
         let Some(due) = self.poll_timeout() else {
             return;
@@ -157,7 +157,7 @@ impl Watch {
         if now < due {
             return;
         }
-        if now - due > LATE && !self.extended {
+        if now - due > LATE_WAKEUP_THRESHOLD && !self.extended {
             // This process or the whole machine was paused, so the daemon may have been paused too.
             self.heard = now;
             self.extended = true;
@@ -173,7 +173,7 @@ impl Watch {
     /// Returns the time without heartbeats after which the link is set down.
     pub fn silence(&self) -> Duration {
         match self.is_indispensable {
-            true => INDISPENSABLE_SILENCE,
+            true => INDISPENSABLE_TIMEOUT,
             false => self.patience.silence,
         }
     }
@@ -202,7 +202,7 @@ mod tests {
     }
 
     /// Handles every timeout up to `end`, and returns the actions with their times.
-    fn run(watch: &mut Watch, end: Duration) -> Vec<(Duration, Action)> {
+    fn run(watch: &mut HeartbeatWatchdog, end: Duration) -> Vec<(Duration, Action)> {
         let mut orders = Vec::new();
         while let Some(due) = watch.poll_timeout().filter(|due| *due <= end) {
             watch.handle_timeout(due);
@@ -212,40 +212,40 @@ mod tests {
     }
 
     #[test]
-    fn silence_sets_the_link_down_then_kills() {
-        let mut watch = Watch::new(Patience::PARENT, ms(0));
+    fn missing_heartbeats_set_the_link_down_and_then_kill() {
+        let mut watch = HeartbeatWatchdog::new(WatchdogTimeouts::PARENT, ms(0));
         assert_eq!(run(&mut watch, ms(1_000_000)), [], "a start may take any time");
-        watch.handle_beat(ms(1_000), Beat::of(7));
+        watch.handle_beat(ms(1_000), HeartbeatMessage::of(7));
         let orders = run(&mut watch, ms(1_000_000));
         assert_eq!(
             orders,
             [(ms(1_300), Action::LinkDown), (ms(61_000), Action::Kill)]
         );
-        watch.handle_beat(ms(61_001), Beat::of(7));
+        watch.handle_beat(ms(61_001), HeartbeatMessage::of(7));
         assert_eq!(run(&mut watch, ms(1_000_000)), [], "it is killed already");
     }
 
     #[test]
-    fn a_beat_ends_the_silence() {
-        let mut watch = Watch::new(Patience::PARENT, ms(0));
-        watch.handle_beat(ms(100), Beat::of(7));
+    fn heartbeat_restarts_the_timeout() {
+        let mut watch = HeartbeatWatchdog::new(WatchdogTimeouts::PARENT, ms(0));
+        watch.handle_beat(ms(100), HeartbeatMessage::of(7));
         assert_eq!(run(&mut watch, ms(399)), []);
-        watch.handle_beat(ms(399), Beat::of(7));
+        watch.handle_beat(ms(399), HeartbeatMessage::of(7));
         assert_eq!(run(&mut watch, ms(699)), [(ms(699), Action::LinkDown)]);
-        watch.handle_beat(ms(30_000), Beat::of(7));
+        watch.handle_beat(ms(30_000), HeartbeatMessage::of(7));
         assert_eq!(run(&mut watch, ms(30_299)), []);
         assert_eq!(run(&mut watch, ms(30_300)), [(ms(30_300), Action::LinkDown)]);
     }
 
     #[test]
-    fn the_watch_beside_bird_waits_longer_and_never_kills() {
-        let mut watch = Watch::new(Patience::BESIDE_BIRD, ms(0));
-        watch.handle_beat(ms(1_000), Beat::of(7));
+    fn watch_process_waits_longer_and_never_kills() {
+        let mut watch = HeartbeatWatchdog::new(WatchdogTimeouts::BESIDE_BIRD, ms(0));
+        watch.handle_beat(ms(1_000), HeartbeatMessage::of(7));
         assert_eq!(run(&mut watch, ms(1_000_000)), [(ms(1_500), Action::LinkDown)]);
-        watch.handle_beat(ms(2_000_000), Beat::of(7));
+        watch.handle_beat(ms(2_000_000), HeartbeatMessage::of(7));
         watch.handle_farewell();
         assert_eq!(run(&mut watch, ms(9_000_000)), [], "it has ended");
-        watch.handle_beat(ms(9_000_000), Beat::of(7));
+        watch.handle_beat(ms(9_000_000), HeartbeatMessage::of(7));
         assert_eq!(
             run(&mut watch, ms(10_000_000)),
             [(ms(9_000_500), Action::LinkDown)]
@@ -253,9 +253,9 @@ mod tests {
     }
 
     #[test]
-    fn a_parent_that_was_held_up_gives_the_time_again() {
-        let mut watch = Watch::new(Patience::PARENT, ms(0));
-        watch.handle_beat(ms(100), Beat::of(7));
+    fn delayed_parent_restarts_the_timeout_once() {
+        let mut watch = HeartbeatWatchdog::new(WatchdogTimeouts::PARENT, ms(0));
+        watch.handle_beat(ms(100), HeartbeatMessage::of(7));
         // The timeout is due at 400 ms but handled at 5,000 ms.
         watch.handle_timeout(ms(5_000));
         assert_eq!(watch.poll_output(), None);
@@ -266,30 +266,33 @@ mod tests {
     }
 
     #[test]
-    fn a_child_that_says_farewell_may_take_its_time() {
-        let mut watch = Watch::new(Patience::PARENT, ms(0));
-        watch.handle_beat(ms(100), Beat::of(7));
+    fn no_timeout_applies_after_the_shutdown_message() {
+        let mut watch = HeartbeatWatchdog::new(WatchdogTimeouts::PARENT, ms(0));
+        watch.handle_beat(ms(100), HeartbeatMessage::of(7));
         watch.handle_farewell();
         assert_eq!(run(&mut watch, ms(1_000_000)), []);
     }
 
     #[test]
-    fn an_indispensable_node_may_be_silent_for_longer() {
-        let beat = Beat {
+    fn indispensable_node_has_a_longer_timeout() {
+        let beat = HeartbeatMessage {
             interface: 7,
             is_indispensable: true,
         };
-        assert_eq!(Beat::decode(&beat.encode()), Some(beat));
-        assert_eq!(Beat::decode(&beat.encode()[..4]), Some(Beat::of(7)));
-        let mut watch = Watch::new(Patience::PARENT, ms(0));
+        assert_eq!(HeartbeatMessage::decode(&beat.encode()), Some(beat));
+        assert_eq!(
+            HeartbeatMessage::decode(&beat.encode()[..4]),
+            Some(HeartbeatMessage::of(7))
+        );
+        let mut watch = HeartbeatWatchdog::new(WatchdogTimeouts::PARENT, ms(0));
         watch.handle_beat(ms(100), beat);
         assert_eq!(run(&mut watch, ms(9_000)), [(ms(3_100), Action::LinkDown)]);
     }
 
     #[test]
-    fn a_look_before_its_time_does_nothing() {
-        let mut watch = Watch::new(Patience::PARENT, ms(0));
-        watch.handle_beat(ms(100), Beat::of(7));
+    fn nothing_happens_before_the_deadline() {
+        let mut watch = HeartbeatWatchdog::new(WatchdogTimeouts::PARENT, ms(0));
+        watch.handle_beat(ms(100), HeartbeatMessage::of(7));
         watch.handle_timeout(ms(399));
         assert_eq!(watch.poll_output(), None);
     }

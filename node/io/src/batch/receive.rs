@@ -7,7 +7,7 @@ use std::os::fd::{AsFd, AsRawFd};
 use libc::{c_int, msghdr, sockaddr_in, sockaddr_in6, sockaddr_storage, socklen_t};
 
 use super::segments::Segments;
-use super::{BATCH, CONTROL, Vectors};
+use super::{BATCH, CONTROL, ReceiveHeaders};
 use crate::socket::ShardSocket;
 
 /// Buffer size per message, which exceeds the largest UDP payload.
@@ -24,12 +24,12 @@ const STRIDE: usize = 65_536 + 1600;
 const BATCH_OCTETS: usize = 256 << 10;
 
 /// Minimum number of messages to request. At maximum size, they add up to [`BATCH_OCTETS`].
-const LEAST_MESSAGES: usize = 4;
+const MIN_MESSAGES: usize = 4;
 
 /// Buffers for received datagrams. The kernel commits only the pages that messages have filled.
 pub(crate) struct ReceiveBatch {
     octets: Vec<u8>,
-    vectors: Vectors,
+    vectors: ReceiveHeaders,
     /// Number of headers that the kernel has modified since they were last reset.
     used: usize,
     /// Number of messages to request per call.
@@ -62,7 +62,7 @@ impl ReceiveBatch {
     pub(crate) fn new() -> Self {
         let mut batch = Self {
             octets: vec![0; BATCH * STRIDE],
-            vectors: Vectors::new(),
+            vectors: ReceiveHeaders::new(),
             used: 0,
             wanted: BATCH,
             one: false,
@@ -78,14 +78,14 @@ impl ReceiveBatch {
 
     /// Limits the next [`ReceiveBatch::receive`] to one message. The kernel then does not check for a second,
     /// which lowers the latency of a single packet.
-    pub(crate) fn ask_for_one(&mut self) {
+    pub(crate) fn limit_next_to_one(&mut self) {
         self.one = true;
     }
 
     /// Reads up to [`BATCH`] messages without blocking, or fewer while messages are large. Returns their
     /// number, which can be 0.
     pub(crate) fn receive(&mut self, socket: &ShardSocket) -> io::Result<usize> {
-        self.make_ready();
+        self.reset_headers();
         self.has_ip_headers = socket.is_raw() && socket.address.is_ipv4();
         let most = if std::mem::take(&mut self.one) {
             1
@@ -112,10 +112,10 @@ impl ReceiveBatch {
             return if nothing { Ok(0) } else { Err(error) };
         }
         self.used = result as usize;
-        self.adapt();
+        self.adapt_batch_size();
         // Each message carries the kernel's drop counter at its arrival, so the last one is the most recent.
         let last = self.vectors.headers[..self.used].last();
-        let dropped = last.and_then(|last| Controls::of(&last.msg_hdr).dropped);
+        let dropped = last.and_then(|last| AncillaryData::of(&last.msg_hdr).dropped);
         self.lost = dropped.map_or(0, |total| socket.newly_dropped(total));
         Ok(self.used)
     }
@@ -143,7 +143,7 @@ impl ReceiveBatch {
         let header = &self.vectors.headers[at];
         let length = (header.msg_len as usize).min(MESSAGE);
         let from = read_address(&self.vectors.names[at], header.msg_hdr.msg_namelen)?;
-        let controls = Controls::of(&header.msg_hdr);
+        let controls = AncillaryData::of(&header.msg_hdr);
         let (mut start, end) = (at * STRIDE, at * STRIDE + length);
         if self.has_ip_headers {
             start = end.min(start + usize::from(self.octets[start] & 0x0f) * 4);
@@ -166,7 +166,7 @@ impl ReceiveBatch {
 
     /// Resets the length fields and flags that the kernel overwrote. Only the used headers are touched, so a
     /// single datagram is cheap.
-    fn make_ready(&mut self) {
+    fn reset_headers(&mut self) {
         for header in &mut self.vectors.headers[..self.used] {
             header.msg_hdr.msg_namelen = size_of::<sockaddr_storage>() as socklen_t;
             header.msg_hdr.msg_controllen = CONTROL as _;
@@ -176,11 +176,11 @@ impl ReceiveBatch {
     }
 
     /// Requests fewer messages while they are large, and more while they are small.
-    fn adapt(&mut self) {
+    fn adapt_batch_size(&mut self) {
         let headers = self.vectors.headers[..self.used].iter();
         let octets: usize = headers.map(|header| header.msg_len as usize).sum();
         if octets > BATCH_OCTETS {
-            self.wanted = (self.wanted / 2).max(LEAST_MESSAGES);
+            self.wanted = (self.wanted / 2).max(MIN_MESSAGES);
         } else if octets < BATCH_OCTETS / 2 {
             self.wanted = (self.wanted * 2).min(BATCH);
         }
@@ -213,7 +213,7 @@ fn read_address(name: &sockaddr_storage, length: socklen_t) -> Option<SocketAddr
 
 /// The ancillary data of a received message.
 #[derive(Debug, Default)]
-struct Controls {
+struct AncillaryData {
     /// The destination address, from IP_PKTINFO or IPV6_PKTINFO.
     to: Option<IpAddr>,
     /// The arrival interface, from IP_PKTINFO or IPV6_PKTINFO.
@@ -228,7 +228,7 @@ struct Controls {
     dropped: Option<u32>,
 }
 
-impl Controls {
+impl AncillaryData {
     fn of(header: &msghdr) -> Self {
         let mut controls = Self::default();
         // SAFETY: the kernel has filled `msg_control` and set `msg_controllen`, and the CMSG macros stay
@@ -297,7 +297,7 @@ mod tests {
         assert_eq!(sent, Ok(octets.len()));
     }
 
-    fn come_as_one(listen: &str) {
+    fn check_gro_receive(listen: &str) {
         let (socket, lac) = sockets(listen);
         let mut receive = ReceiveBatch::new();
         assert_eq!(receive.receive(&socket).expect("a socket"), 0);
@@ -320,18 +320,18 @@ mod tests {
     }
 
     #[test]
-    fn datagrams_that_were_sent_as_one_come_as_one_over_ipv4() {
-        come_as_one("127.0.0.1:0");
+    fn gso_burst_arrives_as_one_gro_message_over_ipv4() {
+        check_gro_receive("127.0.0.1:0");
     }
 
     #[test]
-    fn datagrams_that_were_sent_as_one_come_as_one_over_ipv6() {
-        come_as_one("[::1]:0");
+    fn gso_burst_arrives_as_one_gro_message_over_ipv6() {
+        check_gro_receive("[::1]:0");
     }
 
     /// Alternates messages with more and with less ancillary data.
     #[test]
-    fn nothing_of_the_batch_before_is_left() {
+    fn headers_are_reset_between_batches() {
         let (socket, lac) = sockets("[::1]:0");
         let mut receive = ReceiveBatch::new();
         for _ in 0..3 {
@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn fewer_messages_are_asked_for_while_they_are_large() {
+    fn batch_size_shrinks_while_messages_are_large() {
         let (socket, lac) = sockets("127.0.0.1:0");
         let mut receive = ReceiveBatch::new();
         let mut received = |large: bool, count: usize| {
@@ -379,13 +379,13 @@ mod tests {
     }
 
     #[test]
-    fn one_alone_is_asked_for_once() {
+    fn single_message_limit_applies_to_one_call_only() {
         let (socket, lac) = sockets("127.0.0.1:0");
         let mut receive = ReceiveBatch::new();
         for number in 0..3u8 {
             lac.send_to(&[number], socket.address).expect("loopback takes it");
         }
-        receive.ask_for_one();
+        receive.limit_next_to_one();
         assert_eq!(receive.receive(&socket).expect("a socket"), 1);
         assert_eq!(receive.octets()[0], 0);
         assert_eq!(receive.receive(&socket).expect("a socket"), 2);
@@ -393,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn what_had_no_room_is_told_with_what_comes_next() {
+    fn socket_overflows_are_reported_with_the_next_message() {
         let (socket, lac) = sockets("127.0.0.1:0");
         setsockopt(&socket, sockopt::RcvBuf, &4096).expect("less is always allowed");
         let mut receive = ReceiveBatch::new();

@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_is_cut_into_what_was_sent() {
+    fn message_is_split_into_the_original_datagrams() {
         let cut = |place, size| {
             let segments = Segments::new(place, size);
             let count = segments.datagrams();

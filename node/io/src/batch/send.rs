@@ -46,21 +46,21 @@ const LOG_TARGET: &str = "holdfast::io::batch::send";
 /// Size of a send slot: headroom plus the largest packet.
 const SEND_SLOT: usize = HEADROOM + MAX_DATAGRAM;
 /// Buffer space for one read from the TUN device: the virtio-net header and the largest packet.
-const READ_ROOM: usize = VNET_HEADER + 65_535;
+const TUN_READ_SIZE: usize = VNET_HEADER + 65_535;
 /// Bytes of queued packets above which no further packet can be read. This is a quarter of a core's L2 cache.
-pub(crate) const PACKETS: usize = 256 * 1024;
+pub(crate) const PACKET_AREA_SIZE: usize = 256 * 1024;
 /// Offset of the area for the headers of GSO segments. Before it, there is space for a final GSO packet and a
 /// slot after that.
-const HEADERS: usize = PACKETS + READ_ROOM + SEND_SLOT;
+const HEADER_AREA_START: usize = PACKET_AREA_SIZE + TUN_READ_SIZE + SEND_SLOT;
 /// Size of the header area, enough for a thousand headers of typical length.
-const HEADER_ROOM: usize = 64 * 1024;
+const HEADER_AREA_SIZE: usize = 64 * 1024;
 
 /// GSO is suspended on a socket after this many consecutive bursts were rejected but succeeded as single
 /// datagrams.
-const REFUSALS: u8 = 8;
+const GSO_FAILURES_MAX: u8 = 8;
 /// Number of datagrams after which GSO is tried again, because a problem on the path to one LAC may be
 /// temporary. Each try costs one system call.
-const TRY_AGAIN_AFTER: u32 = 100_000;
+const GSO_RETRY_AFTER_DATAGRAMS: u32 = 100_000;
 
 /// Maximum number of datagrams that are kept after exceeding the egress interface's MTU. More than that occur
 /// only in bursts from one sender, for which a single ICMP error is enough. The rest are counted in
@@ -68,7 +68,7 @@ const TRY_AGAIN_AFTER: u32 = 100_000;
 const TOO_BIG_KEPT: usize = 64;
 
 /// Logs the lack of UDP GSO once for all shards.
-static SAID: Once = Once::new();
+static NO_GSO_WARNING: Once = Once::new();
 
 /// Datagrams collected to be sent.
 pub(crate) struct SendBatch {
@@ -79,15 +79,15 @@ pub(crate) struct SendBatch {
     /// Offset for the next segment header.
     headers: usize,
     bursts: Bursts,
-    vectors: Vectors,
-    sockets: Vec<Segmentation>,
+    vectors: SendHeaders,
+    sockets: Vec<GsoState>,
     lacking: usize,
     too_big: Vec<Vec<u8>>,
 }
 
 /// The UDP GSO state of one socket.
 #[derive(Clone, Copy, Debug)]
-struct Segmentation {
+struct GsoState {
     segments: usize,
     /// Number of consecutive rejected bursts.
     refusals: u8,
@@ -97,7 +97,7 @@ struct Segmentation {
 
 /// The address, ancillary data, iovec and header arrays for sendmmsg(2). The pointers are set before each
 /// call.
-struct Vectors {
+struct SendHeaders {
     names: Vec<sockaddr_storage>,
     controls: Vec<ControlBuffer>,
     /// Length of each message's ancillary data without the final UDP_SEGMENT entry.
@@ -121,18 +121,18 @@ pub(crate) struct Flushed {
 impl SendBatch {
     /// Creates a batch for sending on `sockets`.
     pub(crate) fn new(sockets: &[ShardSocket]) -> Self {
-        let segmentation = |socket| Segmentation {
-            segments: if knows_segments(socket) { SEGMENTS } else { 1 },
+        let segmentation = |socket| GsoState {
+            segments: if supports_gso(socket) { SEGMENTS } else { 1 },
             refusals: 0,
             held_back: 0,
         };
         let lacking = sockets
             .iter()
-            .filter(|socket| !socket.is_raw() && !knows_segments(socket))
+            .filter(|socket| !socket.is_raw() && !supports_gso(socket))
             .count();
         let sockets: Vec<_> = sockets.iter().map(segmentation).collect();
         if lacking > 0 {
-            SAID.call_once(|| {
+            NO_GSO_WARNING.call_once(|| {
                 tracing::warn!(
                     target: LOG_TARGET,
                     "the kernel does not support UDP segmentation offload (added in Linux 4.18): downstream \
@@ -141,12 +141,12 @@ impl SendBatch {
             });
         }
         Self {
-            data: vec![0; HEADERS + HEADER_ROOM],
+            data: vec![0; HEADER_AREA_START + HEADER_AREA_SIZE],
             used: 0,
             held: 0,
-            headers: HEADERS,
+            headers: HEADER_AREA_START,
             bursts: Bursts::new(),
-            vectors: Vectors::new(),
+            vectors: SendHeaders::new(),
             sockets,
             lacking,
             too_big: Vec::new(),
@@ -154,18 +154,18 @@ impl SendBatch {
     }
 
     /// Returns the number of UDP sockets without GSO support.
-    pub(crate) fn lacks(&self) -> usize {
+    pub(crate) fn sockets_without_gso(&self) -> usize {
         self.lacking
     }
 
     /// Returns whether the batch must be flushed before another slot is used.
     pub(crate) fn is_full(&self) -> bool {
-        self.bursts.is_full() || self.used + SEND_SLOT > HEADERS
+        self.bursts.is_full() || self.used + SEND_SLOT > HEADER_AREA_START
     }
 
-    /// Whether a packet may be read to [`SendBatch::read_room`], and one datagram pushed then.
-    pub(crate) fn has_room_to_read(&self) -> bool {
-        !self.bursts.is_full() && self.used <= PACKETS
+    /// Whether a packet may be read to [`SendBatch::read_buffer`], and one datagram pushed then.
+    pub(crate) fn can_read_packet(&self) -> bool {
+        !self.bursts.is_full() && self.used <= PACKET_AREA_SIZE
     }
 
     /// The buffer for the next datagram. The batch must not be full.
@@ -175,8 +175,8 @@ impl SendBatch {
 
     /// Returns the buffer for the next read from the TUN device. The packet will start at offset
     /// [`VNET_HEADER`].
-    pub(crate) fn read_room(&mut self) -> &mut [u8] {
-        &mut self.data[self.used..self.used + READ_ROOM]
+    pub(crate) fn read_buffer(&mut self) -> &mut [u8] {
+        &mut self.data[self.used..self.used + TUN_READ_SIZE]
     }
 
     /// Moves the packet of `length` bytes that was just read to offset [`HEADROOM`] of [`SendBatch::slot`].
@@ -217,13 +217,13 @@ impl SendBatch {
     }
 
     /// Returns whether a segment of `split` can be pushed without a flush.
-    pub(crate) fn has_room_for(&self, split: &Split) -> bool {
+    pub(crate) fn can_push_segment(&self, split: &Split) -> bool {
         !self.bursts.is_full() && self.headers + HEADROOM + split.headers() <= self.data.len()
     }
 
     /// Queues segment `number` of the held GSO packet at `at`, preceded by the headers in `lead`. Returns the
-    /// segment's length without `lead`. [`SendBatch::has_room_for`] must be true.
-    pub(crate) fn push_part(
+    /// segment's length without `lead`. [`SendBatch::can_push_segment`] must be true.
+    pub(crate) fn push_segment(
         &mut self,
         destination: &Destination,
         lead: &[u8],
@@ -231,8 +231,8 @@ impl SendBatch {
         number: usize,
         at: usize,
     ) -> usize {
-        let (packets, headers) = self.data.split_at_mut(HEADERS);
-        let out = &mut headers[self.headers - HEADERS..];
+        let (packets, headers) = self.data.split_at_mut(HEADER_AREA_START);
+        let out = &mut headers[self.headers - HEADER_AREA_START..];
         out[..lead.len()].copy_from_slice(lead);
         let payload = split.write_headers(&packets[at..], number, &mut out[lead.len()..]);
         let header = self.headers..self.headers + lead.len() + split.headers();
@@ -248,7 +248,7 @@ impl SendBatch {
 
     /// Copies segment `number` of the held GSO packet at `at` to offset [`HEADROOM`] of [`SendBatch::slot`],
     /// and returns its length. The batch must not be full.
-    pub(crate) fn copy_part(&mut self, split: &Split, number: usize, at: usize) -> usize {
+    pub(crate) fn copy_segment(&mut self, split: &Split, number: usize, at: usize) -> usize {
         let (packets, slot) = self.data.split_at_mut(self.used);
         let out = &mut slot[HEADROOM..];
         let payload = &packets[at..][split.write_headers(&packets[at..], number, out)];
@@ -266,7 +266,7 @@ impl SendBatch {
     pub(crate) fn flush(&mut self, sockets: &[ShardSocket]) -> Flushed {
         let mut flushed = Flushed::default();
         self.bursts.sort();
-        self.vectors.point(&self.data, &self.bursts);
+        self.vectors.prepare(&self.data, &self.bursts);
         let count = self.bursts.all().len();
         let mut at = 0;
         while at < count {
@@ -276,7 +276,8 @@ impl SendBatch {
                 .iter()
                 .take_while(|burst| burst.destination.socket == socket)
                 .count();
-            // SAFETY: `point` has just pointed the first `count` headers to buffers of `self`, which is borrowed through the call.
+            // SAFETY: `point` has just pointed the first `count` headers to buffers of `self`, which is
+            // borrowed through the call.
             let result = unsafe {
                 libc::sendmmsg(
                     sockets[socket].as_fd().as_raw_fd(),
@@ -289,12 +290,12 @@ impl SendBatch {
                 let taken = &bursts[..result as usize];
                 let datagrams = taken.iter().map(|burst| burst.datagrams).sum::<usize>();
                 flushed.sent += datagrams as u64;
-                self.sockets[socket].took(datagrams, datagrams > taken.len());
+                self.sockets[socket].record_sent(datagrams, datagrams > taken.len());
                 at += result as usize;
             } else {
                 let error = io::Error::last_os_error();
                 tracing::trace!(target: LOG_TARGET, to = %bursts[0].destination.to, %error, "cannot send a UDP datagram");
-                self.refused(at, &error, &sockets[socket], &mut flushed);
+                self.handle_send_error(at, &error, &sockets[socket], &mut flushed);
                 at += 1;
             }
         }
@@ -312,11 +313,17 @@ impl SendBatch {
     fn clear(&mut self) {
         self.bursts.clear();
         self.used = self.held;
-        self.headers = HEADERS;
+        self.headers = HEADER_AREA_START;
     }
 
     /// Handles a send error for burst `at`. If GSO may be the cause, sends its datagrams one by one.
-    fn refused(&mut self, at: usize, error: &io::Error, socket: &ShardSocket, flushed: &mut Flushed) {
+    fn handle_send_error(
+        &mut self,
+        at: usize,
+        error: &io::Error,
+        socket: &ShardSocket,
+        flushed: &mut Flushed,
+    ) {
         let burst = &self.bursts.all()[at];
         let kind = error.raw_os_error();
         // An L2TPv3 datagram does not show where its inner packet starts, so the packet cannot be
@@ -326,23 +333,23 @@ impl SendBatch {
         }
         let as_burst = matches!(kind, Some(libc::EIO | libc::EINVAL | libc::EMSGSIZE));
         if burst.datagrams == 1 || !as_burst {
-            let all = burst.each(self.bursts.sorted());
-            all.for_each(|datagram| count(&self.data, &datagram, error, flushed, &mut self.too_big));
+            let all = burst.iter_datagrams(self.bursts.sorted());
+            all.for_each(|datagram| record_failure(&self.data, &datagram, error, flushed, &mut self.too_big));
             return;
         }
         flushed.taken_apart += 1;
         let mut refused: Option<(usize, io::Error)> = None;
         let mut sent = 0;
-        for datagram in burst.each(self.bursts.sorted()) {
+        for datagram in burst.iter_datagrams(self.bursts.sorted()) {
             // A datagram of the same size would fail in the same way.
             if let Some((_, error)) = refused.as_ref().filter(|(size, _)| *size == datagram.len()) {
-                count(&self.data, &datagram, error, flushed, &mut self.too_big);
+                record_failure(&self.data, &datagram, error, flushed, &mut self.too_big);
                 continue;
             }
             match self.vectors.send_one(&self.data, at, &datagram, socket) {
                 Ok(()) => sent += 1,
                 Err(error) => {
-                    count(&self.data, &datagram, &error, flushed, &mut self.too_big);
+                    record_failure(&self.data, &datagram, &error, flushed, &mut self.too_big);
                     refused = Some((datagram.len(), error));
                 }
             }
@@ -351,8 +358,8 @@ impl SendBatch {
         let state = &mut self.sockets[burst.destination.socket];
         if refused.is_none() && state.segments > 1 {
             state.refusals += 1;
-            if state.refusals == REFUSALS {
-                (state.segments, state.held_back) = (1, TRY_AGAIN_AFTER);
+            if state.refusals == GSO_FAILURES_MAX {
+                (state.segments, state.held_back) = (1, GSO_RETRY_AFTER_DATAGRAMS);
                 throttled!(
                     warn,
                     target: LOG_TARGET,
@@ -367,23 +374,23 @@ impl SendBatch {
     }
 }
 
-impl Segmentation {
+impl GsoState {
     /// Records a successful send. `bursts` is set if it used GSO.
-    fn took(&mut self, datagrams: usize, bursts: bool) {
+    fn record_sent(&mut self, datagrams: usize, bursts: bool) {
         if bursts {
             self.refusals = 0;
         } else if self.held_back > 0 {
             self.held_back = self.held_back.saturating_sub(datagrams as u32);
             if self.held_back == 0 {
                 // A single further failure suspends GSO again.
-                (self.segments, self.refusals) = (SEGMENTS, REFUSALS - 1);
+                (self.segments, self.refusals) = (SEGMENTS, GSO_FAILURES_MAX - 1);
             }
         }
     }
 }
 
 /// Counts a datagram that the kernel rejected. An oversized one is kept instead, up to a limit.
-fn count(
+fn record_failure(
     data: &[u8],
     datagram: &Datagram,
     error: &io::Error,
@@ -400,7 +407,7 @@ fn count(
     }
 }
 
-impl Vectors {
+impl SendHeaders {
     fn new() -> Self {
         // SAFETY: these are plain C structs, for which all-zero bytes are valid.
         let (name, iov, header) = unsafe { (std::mem::zeroed(), std::mem::zeroed(), std::mem::zeroed()) };
@@ -414,9 +421,9 @@ impl Vectors {
     }
 
     /// Builds one message header per burst, pointing into `data`.
-    fn point(&mut self, data: &[u8], bursts: &Bursts) {
+    fn prepare(&mut self, data: &[u8], bursts: &Bursts) {
         for (iovec, piece) in self.iovecs.iter_mut().zip(bursts.sorted()) {
-            *iovec = vector(&data[piece.clone()]);
+            *iovec = to_iovec(&data[piece.clone()]);
         }
         for (at, burst) in bursts.all().iter().enumerate() {
             let pieces = burst.pieces();
@@ -444,16 +451,16 @@ impl Vectors {
         datagram: &Datagram,
         socket: &ShardSocket,
     ) -> io::Result<()> {
-        let mut iovecs = [vector(&[]); bursts::PIECES_OF_ONE];
+        let mut iovecs = [to_iovec(&[]); bursts::PIECES_PER_DATAGRAM];
         for (iovec, piece) in iovecs.iter_mut().zip(datagram.pieces()) {
-            *iovec = vector(&data[piece.clone()]);
+            *iovec = to_iovec(&data[piece.clone()]);
         }
         let mut header = self.headers[at].msg_hdr;
         header.msg_iov = iovecs.as_mut_ptr();
         header.msg_iovlen = datagram.pieces().len() as _;
         header.msg_controllen = self.plain_controls[at] as _;
-        // SAFETY: the header points to its name and control messages in `self`, to `iovecs`, and these to `data`; all live
-        // through the call.
+        // SAFETY: the header points to its name and control messages in `self`, to `iovecs`, and these to
+        // `data`; all live through the call.
         let result =
             unsafe { libc::sendmsg(socket.as_fd().as_raw_fd(), &raw const header, libc::MSG_DONTWAIT) };
         if result < 0 {
@@ -489,7 +496,7 @@ impl Vectors {
 
 /// Builds an iovec for sending. The cast to a mutable pointer is harmless, because the kernel only reads the
 /// data.
-fn vector(data: &[u8]) -> iovec {
+fn to_iovec(data: &[u8]) -> iovec {
     iovec {
         iov_base: data.as_ptr().cast_mut().cast(),
         iov_len: data.len(),
@@ -542,7 +549,7 @@ fn put_destination(control: &mut [u8; CONTROL], destination: &Destination) -> us
 }
 
 /// Returns whether the socket supports UDP_SEGMENT. A kernel without it would send a burst as one datagram.
-fn knows_segments(socket: &ShardSocket) -> bool {
+fn supports_gso(socket: &ShardSocket) -> bool {
     let mut size: c_int = 0;
     let mut length = size_of::<c_int>() as libc::socklen_t;
     // SAFETY: the pointers describe `size` and `length`, which live through the call.

@@ -15,19 +15,19 @@ pub(crate) const RECORD_HEADER: usize = 4;
 pub(crate) const PACKET_MAX: usize = u16::MAX as usize;
 
 /// Size in bytes at which a bundle is full. Its allocation has space for one more packet of typical size.
-const PARCEL_BYTES: usize = 28 * 1024;
-const PARCEL_CAPACITY: usize = 32 * 1024;
+const BUNDLE_BYTES: usize = 28 * 1024;
+const BUNDLE_CAPACITY: usize = 32 * 1024;
 
 /// Forwarded packets for one shard.
 #[derive(Debug, Default)]
-pub(crate) struct Parcel {
+pub(crate) struct PacketBundle {
     pub(crate) bytes: Vec<u8>,
     pub(crate) packets: u64,
 }
 
-impl Parcel {
+impl PacketBundle {
     /// Creates a bundle with one packet.
-    pub(crate) fn of(tunnel: u16, packet: &[u8]) -> Self {
+    pub(crate) fn with_packet(tunnel: u16, packet: &[u8]) -> Self {
         Self {
             bytes: [&header(tunnel, packet)[..], packet].concat(),
             packets: 1,
@@ -35,12 +35,12 @@ impl Parcel {
     }
 
     pub(crate) fn is_full(&self) -> bool {
-        self.bytes.len() >= PARCEL_BYTES
+        self.bytes.len() >= BUNDLE_BYTES
     }
 
     pub(crate) fn push(&mut self, tunnel: u16, packet: &[u8]) {
         if self.bytes.capacity() == 0 {
-            self.bytes.reserve_exact(PARCEL_CAPACITY);
+            self.bytes.reserve_exact(BUNDLE_CAPACITY);
         }
         self.bytes.extend_from_slice(&header(tunnel, packet));
         self.bytes.extend_from_slice(packet);

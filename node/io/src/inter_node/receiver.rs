@@ -5,17 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
-use holdfast_dataplane::uplink::Policy;
+use holdfast_dataplane::uplink::ShardPolicy;
 
 use super::wire::{DATAGRAM, Header, Reassembly};
-use super::{Lane, Passage};
+use super::{InterNodeTransport, Lane};
 
 /// Minimum interval between two confirmations of a lane. It is shorter than the sender's probe interval.
 const CONFIRM_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The receiving side of inter-node forwarding in one packet thread.
 pub(crate) struct Receiver {
-    passage: Arc<dyn Passage>,
+    passage: Arc<dyn InterNodeTransport>,
     /// Only authentic datagrams add an entry, so there is at most one for each packet thread of another member.
     lanes: BTreeMap<(NodeId, Lane), LaneState>,
     has_gap: bool,
@@ -30,10 +30,10 @@ struct LaneState {
 
 /// The datagram failed authentication, was replayed or arrived out of order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Refused;
+pub(crate) struct RejectedDatagram;
 
 impl Receiver {
-    pub(crate) fn new(passage: Arc<dyn Passage>) -> Self {
+    pub(crate) fn new(passage: Arc<dyn InterNodeTransport>) -> Self {
         Self {
             passage,
             lanes: BTreeMap::new(),
@@ -50,17 +50,17 @@ impl Receiver {
     pub(crate) fn receive(
         &mut self,
         now: Duration,
-        policy: &Policy,
+        policy: &ShardPolicy,
         datagram: &mut [u8],
         take: impl FnMut(u16, &[u8]),
-    ) -> Result<(), Refused> {
+    ) -> Result<(), RejectedDatagram> {
         let is_full_size = datagram.len() == DATAGRAM;
         // Accept only this thread's lanes. A replay could otherwise reach a second thread, if GRO appends it
         // to a forged datagram.
         let is_ours = |header: &Header| usize::from(header.lane) % policy.shards == policy.shard;
-        let header = Header::parse(datagram).filter(is_ours).ok_or(Refused)?;
-        let (node, key) = self.passage.source(header.key).ok_or(Refused)?;
-        let body = header.open(&key, datagram).ok_or(Refused)?;
+        let header = Header::parse(datagram).filter(is_ours).ok_or(RejectedDatagram)?;
+        let (node, key) = self.passage.source(header.key).ok_or(RejectedDatagram)?;
+        let body = header.open(&key, datagram).ok_or(RejectedDatagram)?;
         let lane = self.lanes.entry((node, header.lane)).or_default();
         if lane.key != header.key {
             *lane = LaneState {
@@ -70,7 +70,7 @@ impl Receiver {
         }
         self.has_gap |= lane.reassembly.is_after_gap(&header);
         if !lane.reassembly.add(&header, body, take) {
-            return Err(Refused);
+            return Err(RejectedDatagram);
         }
         // Confirm full-size data datagrams too, so that probes lost under overload are not mistaken for a
         // firewall.

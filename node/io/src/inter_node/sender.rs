@@ -12,8 +12,8 @@ use holdfast_protocol::TunnelId;
 use holdfast_telemetry::throttled;
 
 use super::wire::{Batch, DATAGRAM};
-use super::{Destination, Lane, NotPassed, Passage, STREAM_PACKETS_PER_SECOND, sockets};
-use crate::event_limiter::Allowance;
+use super::{Destination, InterNodeError, InterNodeTransport, Lane, STREAM_PACKETS_PER_SECOND, sockets};
+use crate::event_limiter::PerSecondLimiter;
 
 const LOG_TARGET: &str = "holdfast::io::passage::sender";
 
@@ -32,14 +32,14 @@ pub(crate) enum Transport {
 
 /// The sending side of inter-node forwarding in one packet thread.
 pub(crate) struct Sender {
-    passage: Arc<dyn Passage>,
-    wire: Wire,
+    passage: Arc<dyn InterNodeTransport>,
+    wire: LaneSocket,
     /// One for each member that this thread has had packets for.
     outboxes: Vec<Outbox>,
-    by_stream: Allowance,
+    by_stream: PerSecondLimiter,
 }
 
-struct Wire {
+struct LaneSocket {
     socket: UdpSocket,
     lane: Lane,
     /// Sequence number of the next datagram. It is part of the nonce, so it is never reset.
@@ -53,7 +53,7 @@ struct Outbox {
     node: NodeId,
     destination: Option<Arc<Destination>>,
     batch: Batch,
-    probing: Probing,
+    probing: UdpReachability,
     /// When `transport` was chosen.
     chosen: Option<Duration>,
     transport: Transport,
@@ -61,7 +61,7 @@ struct Outbox {
 
 /// Tracks whether UDP datagrams reach one member.
 #[derive(Debug, Default)]
-struct Probing {
+struct UdpReachability {
     confirmations: u32,
     last_probe: Option<Duration>,
     /// When the first probe after the last confirmation was sent.
@@ -69,8 +69,8 @@ struct Probing {
 }
 
 impl Sender {
-    pub(crate) fn new(passage: Arc<dyn Passage>, socket: UdpSocket, lane: Lane) -> Self {
-        let wire = Wire {
+    pub(crate) fn new(passage: Arc<dyn InterNodeTransport>, socket: UdpSocket, lane: Lane) -> Self {
+        let wire = LaneSocket {
             is_segmented: sockets::set_segmented(&socket, true),
             socket,
             lane,
@@ -81,7 +81,7 @@ impl Sender {
             passage,
             wire,
             outboxes: Vec::new(),
-            by_stream: Allowance::default(),
+            by_stream: PerSecondLimiter::default(),
         }
     }
 
@@ -91,12 +91,12 @@ impl Sender {
         now: Duration,
         tunnel: TunnelId,
         packet: &[u8],
-    ) -> Result<Transport, NotPassed> {
-        let node = self.passage.owner(tunnel).ok_or(NotPassed::NoOwner)?;
+    ) -> Result<Transport, InterNodeError> {
+        let node = self.passage.owner(tunnel).ok_or(InterNodeError::NoOwner)?;
         self.send_to(now, node, tunnel, packet)
     }
 
-    /// See [`Passage::round_trip`].
+    /// See [`InterNodeTransport::round_trip`].
     pub(crate) fn round_trip(&self, node: NodeId) -> Option<Duration> {
         self.passage.round_trip(node)
     }
@@ -108,7 +108,7 @@ impl Sender {
         node: NodeId,
         tunnel: TunnelId,
         packet: &[u8],
-    ) -> Result<Transport, NotPassed> {
+    ) -> Result<Transport, InterNodeError> {
         let at = self.outboxes.iter().position(|outbox| outbox.node == node);
         let at = at.unwrap_or_else(|| {
             self.outboxes.push(Outbox::new(node));
@@ -116,12 +116,12 @@ impl Sender {
         });
         let outbox = &mut self.outboxes[at];
         if outbox.batch.packets() == 0 && outbox.chosen.replace(now) != Some(now) {
-            outbox.choose(now, self.passage.destination(node), &mut self.wire);
+            outbox.choose_transport(now, self.passage.destination(node), &mut self.wire);
         }
         if outbox.transport == Transport::Stream {
             let is_sent = self.by_stream.take(now, STREAM_PACKETS_PER_SECOND)
                 && self.passage.send_by_stream(node, tunnel, packet);
-            return is_sent.then_some(Transport::Stream).ok_or(NotPassed::Full);
+            return is_sent.then_some(Transport::Stream).ok_or(InterNodeError::Full);
         }
         if !outbox.batch.has_room(packet) {
             outbox.send(&mut self.wire);
@@ -147,16 +147,21 @@ impl Outbox {
             node,
             destination: None,
             batch: Batch::new(),
-            probing: Probing::default(),
+            probing: UdpReachability::default(),
             chosen: None,
             transport: Transport::Stream,
         }
     }
 
     /// Chooses the transport, and sends a probe if one is due. The batch must be empty.
-    fn choose(&mut self, now: Duration, destination: Option<Arc<Destination>>, wire: &mut Wire) {
+    fn choose_transport(
+        &mut self,
+        now: Duration,
+        destination: Option<Arc<Destination>>,
+        wire: &mut LaneSocket,
+    ) {
         if destination.as_ref().map(Arc::as_ptr) != self.destination.as_ref().map(Arc::as_ptr) {
-            (self.destination, self.probing) = (destination, Probing::default());
+            (self.destination, self.probing) = (destination, UdpReachability::default());
         }
         let Some(destination) = &self.destination else {
             return self.transport = Transport::Stream;
@@ -181,7 +186,7 @@ impl Outbox {
         self.send(wire);
     }
 
-    fn send(&mut self, wire: &mut Wire) {
+    fn send(&mut self, wire: &mut LaneSocket) {
         let destination = self.destination.as_ref();
         let destination = destination.expect("only an outbox with a destination collects datagrams");
         let datagrams = self.batch.seal(&destination.key, wire.lane, &mut wire.number);
@@ -192,7 +197,7 @@ impl Outbox {
     }
 }
 
-impl Wire {
+impl LaneSocket {
     fn send(&mut self, datagrams: &[u8], to: &Destination) -> io::Result<()> {
         if self.is_segmented {
             match self.socket.send_to(datagrams, to.address) {
@@ -208,7 +213,7 @@ impl Wire {
     }
 }
 
-impl Probing {
+impl UdpReachability {
     fn transport(&mut self, now: Duration, confirmations: u32) -> Transport {
         if std::mem::replace(&mut self.confirmations, confirmations) != confirmations {
             self.unconfirmed_since = None;

@@ -1,11 +1,11 @@
 //! The UDP sockets over which a packet thread exchanges packets with other members.
 //!
-//! The receiving sockets join the `SO_REUSEPORT` group of the cluster port, so firewalls need no further port. A classic
-//! BPF program gives each lane to one packet thread, and every other datagram to the group's first socket, where the
-//! liveness probes therefore never queue behind subscriber traffic.
+//! The receiving sockets join the `SO_REUSEPORT` group of the cluster port, so firewalls need no further
+//! port. A classic BPF program gives each lane to one packet thread, and every other datagram to the group's
+//! first socket, where the liveness probes therefore never queue behind subscriber traffic.
 //!
-//! Each thread sends from its own source port. The receiver's GRO then never merges datagrams of different lanes, and its
-//! NIC spreads the lanes over its queues.
+//! Each thread sends from its own source port. The receiver's GRO then never merges datagrams of different
+//! lanes, and its NIC spreads the lanes over its queues.
 
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
@@ -40,7 +40,7 @@ pub(crate) fn open(cluster: BorrowedFd<'_>, shards: usize) -> io::Result<Vec<Soc
         io::Result::Ok(socket)
     };
     let open = |shard| {
-        let receiving = receiving(new()?, address)?;
+        let receiving = bind_receiving_socket(new()?, address)?;
         // The group exists only when a second socket has joined, because `cluster` was bound without the option.
         if shard == 0 {
             let magic = u32::from_be_bytes(wire::MAGIC);
@@ -51,7 +51,7 @@ pub(crate) fn open(cluster: BorrowedFd<'_>, shards: usize) -> io::Result<Vec<Soc
         }
         Ok(Sockets {
             receiving,
-            sending: sending(new()?, address)?,
+            sending: bind_sending_socket(new()?, address)?,
         })
     };
     (0..shards).map(open).collect()
@@ -63,7 +63,7 @@ pub(crate) fn set_segmented(socket: &UdpSocket, is_on: bool) -> bool {
     socket::set_option(&SockRef::from(socket), libc::SOL_UDP, libc::UDP_SEGMENT, size).is_ok() && is_on
 }
 
-fn receiving(socket: Socket, address: SocketAddr) -> io::Result<ShardSocket> {
+fn bind_receiving_socket(socket: Socket, address: SocketAddr) -> io::Result<ShardSocket> {
     socket.set_reuse_port(true)?;
     socket::set_option(&socket, libc::SOL_SOCKET, libc::SO_RXQ_OVFL, 1)?;
     // If the kernel lacks UDP GRO, this was already logged for the L2TP sockets.
@@ -72,7 +72,7 @@ fn receiving(socket: Socket, address: SocketAddr) -> io::Result<ShardSocket> {
     Ok(ShardSocket::new(address, socket))
 }
 
-fn sending(socket: Socket, mut address: SocketAddr) -> io::Result<UdpSocket> {
+fn bind_sending_socket(socket: Socket, mut address: SocketAddr) -> io::Result<UdpSocket> {
     // With Don't Fragment set, a probe shows whether the path carries full datagrams.
     socket::set_option(
         &socket,

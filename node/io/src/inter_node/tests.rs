@@ -6,10 +6,10 @@ use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use holdfast_dataplane::uplink::Policy;
+use holdfast_dataplane::uplink::ShardPolicy;
 use socket2::{Domain, Socket, Type};
 
-use super::receiver::{Receiver, Refused};
+use super::receiver::{Receiver, RejectedDatagram};
 use super::sender::{Sender, Transport};
 use super::*;
 use crate::batch::ReceiveBatch;
@@ -19,14 +19,14 @@ const OWNER: NodeId = NodeId::new(2);
 
 /// A mock cluster in which another node owns every tunnel. Datagrams for that node loop back to this node's
 /// cluster port.
-pub(crate) struct Looped {
+pub(crate) struct LoopbackCluster {
     socket: UdpSocket,
     destination: Arc<Destination>,
     pub(crate) is_old_release: AtomicBool,
     pub(crate) by_stream: Mutex<Vec<Vec<u8>>>,
 }
 
-impl Looped {
+impl LoopbackCluster {
     pub(crate) fn new() -> Arc<Self> {
         let socket = Socket::new(Domain::IPV4, Type::DGRAM, None).expect("a socket");
         let any: SocketAddr = "127.0.0.1:0".parse().expect("an address");
@@ -44,7 +44,7 @@ impl Looped {
     }
 }
 
-impl Passage for Looped {
+impl InterNodeTransport for LoopbackCluster {
     fn round_trip(&self, _: NodeId) -> Option<std::time::Duration> {
         None
     }
@@ -76,23 +76,23 @@ impl Passage for Looped {
 }
 
 /// A sender on lane 4, and a receiver in the second of the owner's three packet threads.
-struct Bed {
-    cluster: Arc<Looped>,
+struct InterNodeFixture {
+    cluster: Arc<LoopbackCluster>,
     sender: Sender,
     receiver: Receiver,
     sockets: Vec<ShardSocket>,
 }
 
-const POLICY: Policy = Policy {
+const POLICY: ShardPolicy = ShardPolicy {
     shard: 1,
     shards: 3,
     own_address: std::net::Ipv4Addr::UNSPECIFIED,
     has_tun: true,
 };
 
-impl Bed {
+impl InterNodeFixture {
     fn new() -> Self {
-        let cluster = Looped::new();
+        let cluster = LoopbackCluster::new();
         let sockets = sockets::open(cluster.socket(), POLICY.shards).expect("the sockets open");
         let (sockets, mut sending): (Vec<_>, Vec<_>) = sockets
             .into_iter()
@@ -106,7 +106,7 @@ impl Bed {
         }
     }
 
-    fn send(&mut self, ms: u64, packet: &[u8]) -> Result<Transport, NotPassed> {
+    fn send(&mut self, ms: u64, packet: &[u8]) -> Result<Transport, InterNodeError> {
         let tunnel = TunnelId::new(7).expect("not zero");
         self.sender.send(Duration::from_millis(ms), tunnel, packet)
     }
@@ -138,8 +138,8 @@ impl Bed {
 }
 
 #[test]
-fn packets_use_the_stream_only_until_a_probe_is_confirmed() {
-    let mut bed = Bed::new();
+fn packets_use_tls_until_a_udp_probe_is_confirmed() {
+    let mut bed = InterNodeFixture::new();
     assert_eq!(bed.send(0, b"first"), Ok(Transport::Stream));
     assert!(bed.receive(0).is_empty());
     let packets: Vec<_> = (0..200_usize)
@@ -159,8 +159,8 @@ fn packets_use_the_stream_only_until_a_probe_is_confirmed() {
 }
 
 #[test]
-fn packets_use_the_stream_while_datagrams_are_blocked() {
-    let mut bed = Bed::new();
+fn packets_fall_back_to_tls_while_udp_is_blocked() {
+    let mut bed = InterNodeFixture::new();
     let mut step = |ms, is_blocked| {
         let transport = bed.send(ms, b"data").expect("it is sent");
         _ = if is_blocked {
@@ -184,8 +184,8 @@ fn packets_use_the_stream_while_datagrams_are_blocked() {
 }
 
 #[test]
-fn a_member_of_an_older_release_gets_no_datagram_and_a_limited_rate() {
-    let mut bed = Bed::new();
+fn older_release_gets_rate_limited_tls_and_no_udp() {
+    let mut bed = InterNodeFixture::new();
     bed.cluster.is_old_release.store(true, Relaxed);
     for ms in [7_000, 8_000] {
         let sent = (0..STREAM_PACKETS_PER_SECOND + 3).filter(|_| bed.send(ms, b"data").is_ok());
@@ -196,20 +196,23 @@ fn a_member_of_an_older_release_gets_no_datagram_and_a_limited_rate() {
 
 #[test]
 fn a_replay_is_refused_by_every_thread() {
-    let mut bed = Bed::new();
+    let mut bed = InterNodeFixture::new();
     bed.send(0, b"data").expect("it is sent");
     let probe = bed.datagrams().remove(0);
     let mut receive = |shard| {
-        let policy = Policy { shard, ..POLICY };
+        let policy = ShardPolicy { shard, ..POLICY };
         bed.receiver
             .receive(Duration::ZERO, &policy, &mut probe.clone(), |_, _| {})
     };
-    assert_eq!([0, 1, 1].map(&mut receive), [Err(Refused), Ok(()), Err(Refused)]);
+    assert_eq!(
+        [0, 1, 1].map(&mut receive),
+        [Err(RejectedDatagram), Ok(()), Err(RejectedDatagram)]
+    );
 }
 
 #[test]
 fn other_datagrams_still_reach_the_cluster_socket() {
-    let bed = Bed::new();
+    let bed = InterNodeFixture::new();
     let socket = &bed.cluster.socket;
     socket
         .set_read_timeout(Some(Duration::from_secs(20)))

@@ -91,7 +91,7 @@ impl Batch {
     }
 
     pub(crate) fn push(&mut self, tunnel: u16, packet: &[u8]) {
-        let offset = (BODY - self.room()) as u16;
+        let offset = (BODY - self.ensure_space()) as u16;
         let datagram = self.bytes.len() / DATAGRAM * DATAGRAM;
         let first = &mut self.bytes[datagram + FIRST_AT..datagram + KEY_AT];
         if first == NO_RECORD {
@@ -136,7 +136,7 @@ impl Batch {
 
     /// Returns the number of free bytes in the last datagram. Starts a new datagram first if the last one is
     /// full.
-    fn room(&mut self) -> usize {
+    fn ensure_space(&mut self) -> usize {
         if self.bytes.len() % DATAGRAM == DATAGRAM - TAG {
             self.bytes.extend_from_slice(&[0; TAG]);
         }
@@ -148,7 +148,7 @@ impl Batch {
 
     fn write(&mut self, mut bytes: &[u8]) {
         while !bytes.is_empty() {
-            let (part, rest) = bytes.split_at(self.room().min(bytes.len()));
+            let (part, rest) = bytes.split_at(self.ensure_space().min(bytes.len()));
             self.bytes.extend_from_slice(part);
             bytes = rest;
         }
@@ -291,7 +291,7 @@ mod tests {
         }
 
         #[test]
-        fn a_lost_or_changed_datagram_costs_only_its_own_packets(
+        fn lost_or_corrupted_datagram_loses_only_its_own_packets(
             packets in packets(),
             which: prop::sample::Index,
             bit: prop::sample::Index,
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn a_datagram_hides_its_packets_and_fits_a_1400_byte_mtu() {
+    fn datagram_is_encrypted_and_fits_a_1400_byte_mtu() {
         let datagrams = sealed(&[vec![0x5a; 1_500]]);
         assert_eq!(datagrams.iter().map(Vec::len).max(), Some(1_400 - 40 - 8));
         assert!(!datagrams.concat().windows(8).any(|bytes| bytes == [0x5a; 8]));

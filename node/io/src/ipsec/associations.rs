@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use holdfast_dataplane::ipsec::{Association, Channels, Mark};
 
-use crate::netlink::ipsec::{Action, Policy, State};
+use crate::netlink::ipsec::{Action, Policy, XfrmState};
 
 /// Most clients send from L2TP's own port.
 const USUAL_PORT: u16 = 1701;
@@ -34,7 +34,7 @@ pub enum Unusable {
 
 /// The result of [`find`].
 #[derive(Debug, Default)]
-pub struct Found {
+pub struct FoundAssociations {
     /// The usable SAs, from the oldest to the newest.
     pub associations: Vec<Association>,
     /// The clients that cannot be served.
@@ -42,8 +42,13 @@ pub struct Found {
 }
 
 /// The SAs for datagrams from these local `ports`. An SA that is in `before` keeps the port that was learnt for it.
-pub fn find(policies: &[Policy], states: &[State], ports: &[u16], before: &Channels) -> Found {
-    let mut by_ends: HashMap<_, Vec<&State>> = HashMap::new();
+pub fn find(
+    policies: &[Policy],
+    states: &[XfrmState],
+    ports: &[u16],
+    before: &Channels,
+) -> FoundAssociations {
+    let mut by_ends: HashMap<_, Vec<&XfrmState>> = HashMap::new();
     for state in states {
         let key = (state.source, state.destination, state.mark.max(state.set_mark));
         by_ends.entry(key).or_default().push(state);
@@ -54,7 +59,7 @@ pub fn find(policies: &[Policy], states: &[State], ports: &[u16], before: &Chann
         .collect();
     let (mut usable, mut unusable) = (Vec::new(), Vec::new());
     for policy in policies {
-        let Some((local, peer)) = ends(policy, ports) else {
+        let Some((local, peer)) = l2tp_endpoints(policy, ports) else {
             continue;
         };
         let mark = policy.mark.0;
@@ -76,14 +81,14 @@ pub fn find(policies: &[Policy], states: &[State], ports: &[u16], before: &Chann
     }
     usable.sort_by_key(|(added, sa)| (*added, sa.mark));
     let associations = usable.into_iter().map(|(_, sa)| sa).collect();
-    Found {
+    FoundAssociations {
         associations,
         unusable,
     }
 }
 
 /// Returns the local and remote endpoints if the policy encrypts L2TP in transport mode.
-fn ends(policy: &Policy, ports: &[u16]) -> Option<(SocketAddr, SocketAddr)> {
+fn l2tp_endpoints(policy: &Policy, ports: &[u16]) -> Option<(SocketAddr, SocketAddr)> {
     let ((local, local_port), (peer, peer_port)) = (policy.source, policy.destination);
     let local_port = ports.iter().find(|port| [0, **port].contains(&local_port))?;
     let peer_port = if peer_port == 0 { USUAL_PORT } else { peer_port };
@@ -95,7 +100,7 @@ fn ends(policy: &Policy, ports: &[u16]) -> Option<(SocketAddr, SocketAddr)> {
     })
 }
 
-fn check(policy: &Policy, outbound: &[&State], inbound: &[&State]) -> Result<Mark, Unusable> {
+fn check(policy: &Policy, outbound: &[&XfrmState], inbound: &[&XfrmState]) -> Result<Mark, Unusable> {
     let mark = Mark::new(policy.mark.0).filter(|_| policy.mark.1 == u32::MAX);
     let mark = mark.filter(|mark| inbound.iter().any(|state| state.set_mark == mark.get()));
     let sent_to = outbound.iter().map(|state| state.nat_ports.map(|(_, to)| to));
@@ -109,7 +114,7 @@ fn check(policy: &Policy, outbound: &[&State], inbound: &[&State]) -> Result<Mar
     }
 }
 
-fn association(mark: Mark, peer: SocketAddr, outbound: &State, before: &Channels) -> Association {
+fn association(mark: Mark, peer: SocketAddr, outbound: &XfrmState, before: &Channels) -> Association {
     let nat_port = outbound.nat_ports.map(|(_, to)| to);
     let known = before
         .marked(mark.get(), peer.ip())
@@ -134,7 +139,7 @@ pub(super) mod tests {
     const NAT: [u8; 4] = [198, 51, 100, 9];
 
     /// Builds the policy and SAs that strongSwan installs for a client behind a NAT.
-    pub fn client(mark: u32, nat_port: u16) -> (Policy, [State; 2]) {
+    pub fn client(mark: u32, nat_port: u16) -> (Policy, [XfrmState; 2]) {
         let [_, block] = Policy::guard(IpAddr::from(LOCAL).into(), 1701);
         let policy = Policy {
             destination: (IpAddr::from(NAT).into(), 52_000),
@@ -143,7 +148,7 @@ pub(super) mod tests {
             action: Action::Transport,
             ..block
         };
-        let outbound = State {
+        let outbound = XfrmState {
             source: LOCAL.into(),
             destination: NAT.into(),
             spi: 0xc0de,
@@ -153,7 +158,7 @@ pub(super) mod tests {
             cipher: "cbc(aes)".to_owned(),
             added: u64::from(nat_port),
         };
-        let inbound = State {
+        let inbound = XfrmState {
             source: NAT.into(),
             destination: LOCAL.into(),
             mark: 0,
@@ -164,7 +169,7 @@ pub(super) mod tests {
         (policy, [outbound, inbound])
     }
 
-    fn found(clients: &[(Policy, [State; 2])], other: &[Policy]) -> Found {
+    fn found(clients: &[(Policy, [XfrmState; 2])], other: &[Policy]) -> FoundAssociations {
         let policies: Vec<_> = clients
             .iter()
             .map(|(policy, _)| policy)

@@ -10,7 +10,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use holdfast_dataplane::ipsec::{Mode, Rules};
 
-use crate::netlink::ipsec::{Action, Policy, State};
+use crate::netlink::ipsec::{Action, Policy, XfrmState};
 
 /// The policies of one negotiation are installed together, but their timestamps can differ by this many seconds.
 const SAME_NEGOTIATION_S: u64 = 1;
@@ -18,28 +18,28 @@ const SAME_NEGOTIATION_S: u64 = 1;
 /// The SAs and policies to delete.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Orphans<'a> {
-    pub states: Vec<&'a State>,
+    pub states: Vec<&'a XfrmState>,
     pub policies: Vec<&'a Policy>,
 }
 
 /// All policies and SAs with one mark between one local and one remote address.
 #[derive(Default)]
-struct Marked<'a> {
+struct MarkGroup<'a> {
     policies: Vec<&'a Policy>,
     /// Each SA has the NAT's port, which identifies the client.
-    outbound: Vec<(&'a State, Option<u16>)>,
-    inbound: Vec<(&'a State, Option<u16>)>,
+    outbound: Vec<(&'a XfrmState, Option<u16>)>,
+    inbound: Vec<(&'a XfrmState, Option<u16>)>,
 }
 
 /// Finds the orphans. A mark is considered only if all its policies between two addresses protect L2TP on one
 /// of the `listen` sockets.
 pub fn find<'a>(
     policies: &'a [Policy],
-    states: &'a [State],
+    states: &'a [XfrmState],
     rules: &Rules,
     listen: &[SocketAddr],
 ) -> Orphans<'a> {
-    let mut all: HashMap<(IpAddr, IpAddr, u32), Marked<'a>> = HashMap::new();
+    let mut all: HashMap<(IpAddr, IpAddr, u32), MarkGroup<'a>> = HashMap::new();
     for policy in policies.iter().filter(|policy| policy.mark.0 != 0) {
         let [local, remote] = policy.local_and_remote().map(|(net, _)| net.addr());
         all.entry((local, remote, policy.mark.0))
@@ -62,8 +62,8 @@ pub fn find<'a>(
         }
     }
     Orphans {
-        states: all.values().flat_map(Marked::replaced_states).collect(),
-        policies: all.values().flat_map(Marked::replaced_policies).collect(),
+        states: all.values().flat_map(MarkGroup::replaced_states).collect(),
+        policies: all.values().flat_map(MarkGroup::replaced_policies).collect(),
     }
 }
 
@@ -79,10 +79,10 @@ fn is_ours(policy: &Policy, rules: &Rules, listen: &[SocketAddr]) -> bool {
         && rules.mode(Some(local.addr()), remote.addr()) == Some(Mode::Transport)
 }
 
-impl<'a> Marked<'a> {
-    /// The SAs for which another client has newer ones in both directions. One direction is not enough: when a NAT changes
-    /// a client's port, strongSwan updates the two SAs one after the other.
-    fn replaced_states(&self) -> impl Iterator<Item = &'a State> {
+impl<'a> MarkGroup<'a> {
+    /// The SAs for which another client has newer ones in both directions. One direction is not enough: when
+    /// a NAT changes a client's port, strongSwan updates the two SAs one after the other.
+    fn replaced_states(&self) -> impl Iterator<Item = &'a XfrmState> {
         let newest =
             [&self.outbound, &self.inbound].map(|states| states.iter().max_by_key(|(state, _)| state.added));
         self.outbound
@@ -112,7 +112,7 @@ mod tests {
     // The client with the higher NAT port has the newer SAs.
     use crate::ipsec::associations::tests::client;
 
-    fn orphans<'a>(policies: &'a [Policy], states: &'a [State]) -> Orphans<'a> {
+    fn orphans<'a>(policies: &'a [Policy], states: &'a [XfrmState]) -> Orphans<'a> {
         let rules = Rules {
             addresses: vec![[192, 0, 2, 1].into()],
             peers: Vec::new(),
@@ -132,7 +132,7 @@ mod tests {
     #[test]
     fn a_rekey_and_a_changing_nat_port_leave_no_orphans() {
         let (policy, old) = client(1, 4500);
-        let rekeyed = old.clone().map(|state| State { added: 9000, ..state });
+        let rekeyed = old.clone().map(|state| XfrmState { added: 9000, ..state });
         let [_, moved] = client(1, 61_000).1;
         for states in [vec![old[0].clone(), moved], [old, rekeyed].concat()] {
             assert_eq!(

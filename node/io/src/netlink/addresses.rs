@@ -4,7 +4,7 @@ use std::io;
 
 use ipnet::Ipv4Net;
 
-use super::route_lookup::{attribute, word};
+use super::route_lookup::{attribute, parse_u32};
 use super::{Netlink, Request};
 
 /// `struct ifaddrmsg` in bytes: family, prefix length, flags, scope, interface index.
@@ -12,7 +12,7 @@ const ADDRESS_HEADER: usize = 8;
 
 /// An address of an interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OwnAddress {
+pub struct InterfaceAddress {
     /// Index of the interface.
     pub interface: u32,
     /// The address, with the prefix length of its subnet.
@@ -25,11 +25,13 @@ impl Netlink {
     ///
     /// # Errors
     /// The netlink request failed or timed out.
-    pub fn ipv4_addresses(&mut self) -> io::Result<Vec<OwnAddress>> {
+    pub fn ipv4_addresses(&mut self) -> io::Result<Vec<InterfaceAddress>> {
         let mut question = Request::new(libc::RTM_GETADDR, libc::NLM_F_DUMP);
-        question.octets(&[libc::AF_INET as u8, 0, 0, 0, 0, 0, 0, 0]);
+        question.push_bytes(&[libc::AF_INET as u8, 0, 0, 0, 0, 0, 0, 0]);
         let mut addresses = Vec::new();
-        self.ask_for(question, |_, message| addresses.extend(own_address(message)))?;
+        self.request_dump(question, |_, message| {
+            addresses.extend(parse_interface_address(message))
+        })?;
         Ok(addresses)
     }
 
@@ -39,23 +41,23 @@ impl Netlink {
     /// The kernel did not answer.
     pub fn addressed_interfaces(&mut self) -> io::Result<Vec<u32>> {
         let mut question = Request::new(libc::RTM_GETADDR, libc::NLM_F_DUMP);
-        question.octets(&[0; ADDRESS_HEADER]);
+        question.push_bytes(&[0; ADDRESS_HEADER]);
         let mut interfaces = Vec::new();
-        self.ask_for(question, |_, message| {
+        self.request_dump(question, |_, message| {
             let head = message
                 .first_chunk::<ADDRESS_HEADER>()
                 .filter(|head| head[3] != libc::RT_SCOPE_LINK);
-            interfaces.extend(head.and_then(|head| word(&head[4..])));
+            interfaces.extend(head.and_then(|head| parse_u32(&head[4..])));
         })?;
         Ok(interfaces)
     }
 }
 
-fn own_address(message: &[u8]) -> Option<OwnAddress> {
+fn parse_interface_address(message: &[u8]) -> Option<InterfaceAddress> {
     let (head, attributes) = message.split_at_checked(ADDRESS_HEADER)?;
     let address: [u8; 4] = attribute(attributes, libc::IFA_LOCAL)?.try_into().ok()?;
-    Some(OwnAddress {
-        interface: word(&head[4..])?,
+    Some(InterfaceAddress {
+        interface: parse_u32(&head[4..])?,
         net: Ipv4Net::new(address.into(), head[1]).ok()?,
     })
 }

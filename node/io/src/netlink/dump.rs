@@ -5,23 +5,27 @@ use std::io::{self, Read, Write};
 use super::{HEADER, Netlink, Request};
 
 /// Maximum size of one reply datagram from the kernel, in bytes.
-pub(super) const ANSWER_MAX: usize = 32 << 10;
+pub(super) const MAX_REPLY_LEN: usize = 32 << 10;
 
 impl Netlink {
     /// Sends a dump request and calls `take` with the type and payload of each reply message.
     ///
     /// # Errors
     /// The netlink request failed or timed out.
-    pub(crate) fn ask_for(&mut self, question: Request, mut take: impl FnMut(u16, &[u8])) -> io::Result<()> {
+    pub(crate) fn request_dump(
+        &mut self,
+        question: Request,
+        mut take: impl FnMut(u16, &[u8]),
+    ) -> io::Result<()> {
         self.sequence = self.sequence.wrapping_add(1);
         self.socket.write_all(&question.finish(self.sequence))?;
-        let mut answer = vec![0; ANSWER_MAX];
+        let mut answer = vec![0; MAX_REPLY_LEN];
         loop {
             let length = self.socket.read(&mut answer)?;
             for message in Messages(&answer[..length]) {
-                match kind(message, self.sequence) {
+                match message_type(message, self.sequence) {
                     Some(kind) if [libc::NLMSG_DONE, libc::NLMSG_ERROR].contains(&i32::from(kind)) => {
-                        return outcome(message);
+                        return dump_result(message);
                     }
                     Some(kind) => take(kind, &message[HEADER..]),
                     None => {}
@@ -46,13 +50,13 @@ impl<'a> Iterator for Messages<'a> {
 }
 
 /// Returns the message type, or `None` if the message belongs to another request.
-fn kind(message: &[u8], sequence: u32) -> Option<u16> {
+fn message_type(message: &[u8], sequence: u32) -> Option<u16> {
     let kind = u16::from_ne_bytes(*message[4..].first_chunk()?);
     (message[8..12] == sequence.to_ne_bytes()).then_some(kind)
 }
 
 /// Parses the error code in the final message of a dump.
-fn outcome(message: &[u8]) -> io::Result<()> {
+fn dump_result(message: &[u8]) -> io::Result<()> {
     let error = message[HEADER..]
         .first_chunk()
         .map_or(0, |error| i32::from_ne_bytes(*error));
@@ -77,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn many_messages_come_in_one_answer_and_it_may_be_cut_anywhere() {
+    fn datagram_is_split_into_messages_and_truncation_is_tolerated() {
         let answer = [
             message(24, 3, b"one"),
             message(24, 2, b"old"),
@@ -85,7 +89,7 @@ mod tests {
         ]
         .concat();
         let read = |answer: &[u8]| {
-            let ours = Messages(answer).filter(|message| kind(message, 3).is_some());
+            let ours = Messages(answer).filter(|message| message_type(message, 3).is_some());
             ours.map(|message| message[HEADER..].to_vec()).collect::<Vec<_>>()
         };
         assert_eq!(read(&answer), [b"one", b"two"]);
@@ -95,9 +99,9 @@ mod tests {
     }
 
     #[test]
-    fn an_end_may_be_an_error() {
-        let end = |error: i32| outcome(&message(2, 3, &error.to_ne_bytes()));
-        assert!(end(0).is_ok() && outcome(&message(3, 3, &[])).is_ok());
+    fn final_message_of_a_dump_can_carry_an_error() {
+        let end = |error: i32| dump_result(&message(2, 3, &error.to_ne_bytes()));
+        assert!(end(0).is_ok() && dump_result(&message(3, 3, &[])).is_ok());
         let error = end(-libc::EPERM).expect_err("refused");
         assert_eq!(error.raw_os_error(), Some(libc::EPERM));
     }

@@ -2,7 +2,7 @@
 
 use std::{fmt, fs, io};
 
-use super::notrack::table_of;
+use super::notrack::table_name;
 use super::route_lookup::attribute;
 use super::{Netlink, Request, port_guard};
 
@@ -26,13 +26,13 @@ const POSTROUTING: u32 = 4;
 const DEVICE_HOOKS: u32 = 2;
 const DROP: u32 = 0;
 /// The kernel's hook functions for legacy iptables and ip6tables.
-const OLD_FUNCTIONS: [&[u8]; 2] = [b"ipt_do_table", b"ip6t_do_table"];
+const LEGACY_HOOK_FUNCTIONS: [&[u8]; 2] = [b"ipt_do_table", b"ip6t_do_table"];
 /// The kernel modules for legacy iptables and ip6tables.
-const OLD_MODULES: [&str; 2] = ["ip_tables", "ip6_tables"];
+const LEGACY_MODULES: [&str; 2] = ["ip_tables", "ip6_tables"];
 
 /// Firewall rules that apply to forwarded packets.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Filtering {
+pub enum HostFirewall {
     /// An nftables chain, by table name and chain name. Current versions of iptables also use nftables.
     Chain(String, String),
     /// A table of iptables-legacy.
@@ -41,7 +41,7 @@ pub enum Filtering {
     Unknown,
 }
 
-impl fmt::Display for Filtering {
+impl fmt::Display for HostFirewall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const APPLIES: &str = "the host applies firewall or NAT rules to forwarded packets";
         match self {
@@ -62,61 +62,64 @@ impl Netlink {
     ///
     /// # Errors
     /// EPERM without CAP_NET_ADMIN.
-    pub(crate) fn filtering(&mut self, tun: &str) -> io::Result<Option<Filtering>> {
-        let own = [table_of(tun), port_guard::table_of(tun)];
+    pub(crate) fn find_firewall(&mut self, tun: &str) -> io::Result<Option<HostFirewall>> {
+        let own = [table_name(tun), port_guard::table_name(tun)];
         let mut found = None;
-        let asked = self.ask_for(about(libc::AF_UNSPEC, GET_CHAINS), |_, message| {
-            found = found
-                .take()
-                .or_else(|| filtering(message).filter(|(table, _)| !own.contains(table)));
-        });
+        let asked = self.request_dump(
+            netfilter_dump_request(libc::AF_UNSPEC, GET_CHAINS),
+            |_, message| {
+                found = found
+                    .take()
+                    .or_else(|| parse_filtering_chain(message).filter(|(table, _)| !own.contains(table)));
+            },
+        );
         match asked {
             // The kernel has no nf_tables.
-            Err(error) if lacks(&error) => {}
+            Err(error) if is_unsupported(&error) => {}
             outcome => outcome?,
         }
         match found {
-            Some((table, chain)) => Ok(Some(Filtering::Chain(table, chain))),
-            None => self.old_filtering(),
+            Some((table, chain)) => Ok(Some(HostFirewall::Chain(table, chain))),
+            None => self.find_legacy_iptables(),
         }
     }
 
     /// Detects tables of iptables-legacy, including empty ones.
-    fn old_filtering(&mut self) -> io::Result<Option<Filtering>> {
+    fn find_legacy_iptables(&mut self) -> io::Result<Option<HostFirewall>> {
         let mut is_there = false;
         for family in [libc::AF_INET, libc::AF_INET6] {
             for hook in [PREROUTING, FORWARD, POSTROUTING] {
-                let mut question = about(family, GET_HOOKS);
+                let mut question = netfilter_dump_request(family, GET_HOOKS);
                 question.attribute(HOOK_NUMBER, &hook.to_be_bytes());
-                let asked = self.ask_for(question, |_, message| {
+                let asked = self.request_dump(question, |_, message| {
                     let function = message
                         .get(MESSAGE_HEADER..)
                         .and_then(|attributes| attribute(attributes, HOOK_FUNCTION));
                     is_there |= function.is_some_and(|function| {
                         let name = function.strip_suffix(&[0]).unwrap_or(function);
-                        OLD_FUNCTIONS.contains(&name)
+                        LEGACY_HOOK_FUNCTIONS.contains(&name)
                     });
                 });
                 match asked {
-                    Err(error) if lacks(&error) => return Ok(old_tables()),
+                    Err(error) if is_unsupported(&error) => return Ok(find_legacy_tables_in_proc()),
                     outcome => outcome?,
                 }
             }
         }
-        Ok(is_there.then_some(Filtering::Legacy))
+        Ok(is_there.then_some(HostFirewall::Legacy))
     }
 }
 
 /// Detects iptables-legacy through /proc, for kernels that cannot list netfilter hooks, such as Debian's.
-fn old_tables() -> Option<Filtering> {
-    OLD_MODULES.iter().find_map(
+fn find_legacy_tables_in_proc() -> Option<HostFirewall> {
+    LEGACY_MODULES.iter().find_map(
         |module| match fs::read(format!("/proc/thread-self/net/{module}_names")) {
-            Ok(names) => (!names.is_empty()).then_some(Filtering::Legacy),
+            Ok(names) => (!names.is_empty()).then_some(HostFirewall::Legacy),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             // Only root may read the file.
             Err(_) => {
                 let modules = fs::read_to_string("/proc/modules").unwrap_or_default();
-                (!is_unused(module, &modules)).then_some(Filtering::Unknown)
+                (!is_unused(module, &modules)).then_some(HostFirewall::Unknown)
             }
         },
     )
@@ -131,21 +134,21 @@ fn is_unused(module: &str, modules: &str) -> bool {
 }
 
 /// Returns whether the error means that the kernel lacks the subsystem.
-fn lacks(error: &io::Error) -> bool {
+fn is_unsupported(error: &io::Error) -> bool {
     matches!(
         error.raw_os_error(),
         Some(libc::EINVAL | libc::ENOENT | libc::EOPNOTSUPP)
     )
 }
 
-fn about(family: libc::c_int, kind: u16) -> Request {
+fn netfilter_dump_request(family: libc::c_int, kind: u16) -> Request {
     let mut request = Request::new(kind, libc::NLM_F_DUMP);
-    request.octets(&[family as u8, 0, 0, 0]);
+    request.push_bytes(&[family as u8, 0, 0, 0]);
     request
 }
 
 /// Returns the table and name of a chain if forwarded packets traverse it, and it has rules or a drop policy.
-fn filtering(message: &[u8]) -> Option<(String, String)> {
+fn parse_filtering_chain(message: &[u8]) -> Option<(String, String)> {
     let family = i32::from(*message.first()?);
     let attributes = message.get(MESSAGE_HEADER..)?;
     let number = |attributes: &[u8], kind: u16| {
@@ -189,10 +192,10 @@ mod tests {
     }
 
     #[test]
-    fn a_module_that_nobody_uses_has_no_tables() {
+    fn unused_iptables_module_has_no_tables() {
         let modules = "ip6_tables 36864 1 ip6table_nat, Live 0x0\nip_tables 36864 0 - Live 0x0\n";
         assert_eq!(
-            OLD_MODULES.map(|module| is_unused(module, modules)),
+            LEGACY_MODULES.map(|module| is_unused(module, modules)),
             [true, false]
         );
         assert!(!is_unused("ip_tables", ""), "it is built in");
@@ -214,9 +217,13 @@ mod tests {
         for (family, hook, policy, uses, expected) in cases {
             let message = chain(family, hook, policy, uses);
             let expected = expected.then(|| ("t".to_owned(), "c".to_owned()));
-            assert_eq!(filtering(&message), expected, "{family} {hook} {policy} {uses}");
+            assert_eq!(
+                parse_filtering_chain(&message),
+                expected,
+                "{family} {hook} {policy} {uses}"
+            );
             for length in 0..message.len() {
-                let _ = filtering(&message[..length]);
+                let _ = parse_filtering_chain(&message[..length]);
             }
         }
     }

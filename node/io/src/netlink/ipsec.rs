@@ -1,6 +1,8 @@
-//! Reads and deletes the kernel's IPsec policies and security associations, and installs Holdfast's guard policies (`NETLINK_XFRM`).
+//! Reads and deletes the kernel's IPsec policies and security associations, and installs Holdfast's guard
+//! policies (`NETLINK_XFRM`).
 //!
-//! The offsets are those of the structures in `linux/xfrm.h` on 64-bit systems. Keys are never copied out of a reply.
+//! The offsets are those of the structures in `linux/xfrm.h` on 64-bit systems. Keys are never copied out of
+//! a reply.
 
 use std::io::{self, Read};
 use std::net::{IpAddr, SocketAddr};
@@ -10,8 +12,8 @@ use std::time::Duration;
 use ipnet::IpNet;
 use nix::sys::socket::{NetlinkAddr, bind};
 
-use super::dump::{ANSWER_MAX, Messages};
-use super::route_lookup::{attribute, word};
+use super::dump::{MAX_REPLY_LEN, Messages};
+use super::route_lookup::{attribute, parse_u32};
 use super::{HEADER, Netlink, Request, family};
 
 const DELETE_SA: u16 = 0x11;
@@ -83,7 +85,7 @@ pub struct Policy {
 
 /// One direction of a transport-mode SA that encrypts.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct State {
+pub struct XfrmState {
     pub source: IpAddr,
     pub destination: IpAddr,
     pub spi: u32,
@@ -101,7 +103,7 @@ pub struct State {
 
 /// The result of waiting for an IPsec change notification from the kernel.
 #[derive(Debug)]
-pub enum Notice {
+pub enum XfrmNotification {
     /// These policies were added, and there may be other changes.
     Changed(Vec<Policy>),
     Nothing,
@@ -131,7 +133,7 @@ impl Policy {
     }
 
     /// Returns whether this policy equals `wanted`, apart from the fields that the kernel assigns.
-    pub fn is(&self, wanted: &Self) -> bool {
+    pub fn is_installed_form_of(&self, wanted: &Self) -> bool {
         *wanted
             == Self {
                 index: 0,
@@ -152,7 +154,7 @@ impl Policy {
     pub fn applies_to_plain_traffic(&self) -> bool {
         let is_guard = Self::guard(self.source.0, self.source.1)
             .iter()
-            .any(|guard| self.is(guard));
+            .any(|guard| self.is_installed_form_of(guard));
         self.direction <= FORWARD && self.mark.0 == 0 && self.interface_id == 0 && !is_guard
     }
 
@@ -175,13 +177,13 @@ impl Policy {
     fn parse(message: &[u8]) -> Option<Self> {
         let (info, attributes) = message.split_at_checked(POLICY)?;
         let end = |address: usize, port: usize, length: usize| {
-            let net = IpNet::new(ip(&info[address..], short(info, 40))?, info[length]).ok()?;
+            let net = IpNet::new(read_ip(&info[address..], read_u16(info, 40))?, info[length]).ok()?;
             // A port range is treated like any port.
-            let is_exact = short(info, port + 2) == u16::MAX;
+            let is_exact = read_u16(info, port + 2) == u16::MAX;
             Some((
                 net,
                 if is_exact {
-                    u16::from_be(short(info, port))
+                    u16::from_be(read_u16(info, port))
                 } else {
                     0
                 },
@@ -194,12 +196,14 @@ impl Policy {
             source: end(16, 36, 43)?,
             destination: end(0, 32, 42)?,
             protocol: info[44],
-            priority: word(&info[152..156])?,
-            index: word(&info[156..160])?,
+            priority: parse_u32(&info[152..156])?,
+            index: parse_u32(&info[156..160])?,
             added: u64::from_ne_bytes(*info[136..].first_chunk()?),
             direction: info[160],
-            mark: mark(attributes),
-            interface_id: attribute(attributes, INTERFACE_ID).and_then(word).unwrap_or(0),
+            mark: parse_mark(attributes),
+            interface_id: attribute(attributes, INTERFACE_ID)
+                .and_then(parse_u32)
+                .unwrap_or(0),
             action: match esp.map(|template| template[48]) {
                 _ if info[161] != 0 => Action::Block,
                 Some(TRANSPORT_MODE) => Action::Transport,
@@ -210,7 +214,7 @@ impl Policy {
     }
 }
 
-impl State {
+impl XfrmState {
     /// Parses an SA. Returns `None` unless it encrypts with ESP in transport mode.
     fn parse(message: &[u8]) -> Option<Self> {
         let (info, attributes) = message.split_at_checked(STATE)?;
@@ -221,12 +225,13 @@ impl State {
         let encrypts = !cipher.contains("cipher_null") && !cipher.contains("rfc4543");
         let ports = attribute(attributes, ENCAPSULATION).filter(|value| value.len() >= 6);
         let state = Self {
-            source: ip(&info[80..], short(info, 212))?,
-            destination: ip(&info[56..], short(info, 212))?,
-            spi: u32::from_be(word(&info[72..76])?),
-            mark: mark(attributes).0,
-            set_mark: attribute(attributes, SET_MARK).and_then(word).unwrap_or(0),
-            nat_ports: ports.map(|value| (u16::from_be(short(value, 2)), u16::from_be(short(value, 4)))),
+            source: read_ip(&info[80..], read_u16(info, 212))?,
+            destination: read_ip(&info[56..], read_u16(info, 212))?,
+            spi: u32::from_be(parse_u32(&info[72..76])?),
+            mark: parse_mark(attributes).0,
+            set_mark: attribute(attributes, SET_MARK).and_then(parse_u32).unwrap_or(0),
+            nat_ports: ports
+                .map(|value| (u16::from_be(read_u16(value, 2)), u16::from_be(read_u16(value, 4)))),
             cipher,
             added: u64::from_ne_bytes(*info[176..].first_chunk()?),
         };
@@ -242,8 +247,8 @@ impl Netlink {
     }
 
     /// Lists the transport-mode SAs that encrypt.
-    pub(crate) fn ipsec_states(&mut self) -> io::Result<Vec<State>> {
-        self.dump(GET_SA, State::parse)
+    pub(crate) fn ipsec_states(&mut self) -> io::Result<Vec<XfrmState>> {
+        self.dump(GET_SA, XfrmState::parse)
     }
 
     /// Installs a policy from [`Policy::guard`]. Succeeds if the policy already exists.
@@ -260,8 +265,8 @@ impl Netlink {
         info[152..156].copy_from_slice(&policy.priority.to_ne_bytes());
         (info[160], info[161]) = (policy.direction, u8::from(policy.action == Action::Block));
         let mut request = Request::new(UPDATE_POLICY, 0);
-        request.octets(&info);
-        self.ask_with_mark(request, policy.mark)
+        request.push_bytes(&info);
+        self.execute_with_mark(request, policy.mark)
     }
 
     pub(crate) fn delete_ipsec_policy(&mut self, policy: &Policy) -> io::Result<()> {
@@ -269,42 +274,42 @@ impl Netlink {
         id[56..60].copy_from_slice(&policy.index.to_ne_bytes());
         id[60] = policy.direction;
         let mut request = Request::new(DELETE_POLICY, 0);
-        request.octets(&id);
-        self.ask_with_mark(request, policy.mark)
+        request.push_bytes(&id);
+        self.execute_with_mark(request, policy.mark)
     }
 
-    pub(crate) fn delete_ipsec_state(&mut self, state: &State) -> io::Result<()> {
+    pub(crate) fn delete_ipsec_state(&mut self, state: &XfrmState) -> io::Result<()> {
         let mut id = [0; STATE_ID];
         write_ip(&mut id, state.destination);
         id[16..20].copy_from_slice(&state.spi.to_be_bytes());
         id[20..22].copy_from_slice(&u16::from(family(state.destination)).to_ne_bytes());
         id[22] = ESP;
         let mut request = Request::new(DELETE_SA, 0);
-        request.octets(&id);
-        self.ask_with_mark(request, (state.mark, u32::MAX))
+        request.push_bytes(&id);
+        self.execute_with_mark(request, (state.mark, u32::MAX))
     }
 
     /// Opens a socket that is subscribed to IPsec changes, for [`Self::next_ipsec_notice`].
     pub(crate) fn watch_ipsec() -> io::Result<Self> {
-        let netlink = Self::open_to(libc::NETLINK_XFRM)?;
+        let netlink = Self::open_protocol(libc::NETLINK_XFRM)?;
         bind(netlink.socket.as_raw_fd(), &NetlinkAddr::new(0, GROUPS))?;
         Ok(netlink)
     }
 
     /// Waits for the next change of a policy or SA. An error, such as an overflow, is reported as a change.
-    pub(crate) fn next_ipsec_notice(&mut self, limit: Duration) -> Notice {
+    pub(crate) fn next_ipsec_notice(&mut self, limit: Duration) -> XfrmNotification {
         // A timeout of zero would wait for ever.
         let _ = self
             .socket
             .set_read_timeout(Some(limit.max(Duration::from_millis(1))));
-        let mut buffer = [0; ANSWER_MAX];
+        let mut buffer = [0; MAX_REPLY_LEN];
         match self.socket.read(&mut buffer) {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Notice::Nothing,
-            Err(_) => Notice::Changed(Vec::new()),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => XfrmNotification::Nothing,
+            Err(_) => XfrmNotification::Changed(Vec::new()),
             Ok(length) => {
-                let is_added = |message: &&[u8]| [NEW_POLICY, UPDATE_POLICY].contains(&short(message, 4));
+                let is_added = |message: &&[u8]| [NEW_POLICY, UPDATE_POLICY].contains(&read_u16(message, 4));
                 let added = Messages(&buffer[..length]).filter(is_added);
-                Notice::Changed(
+                XfrmNotification::Changed(
                     added
                         .filter_map(|message| Policy::parse(&message[HEADER..]))
                         .collect(),
@@ -313,25 +318,25 @@ impl Netlink {
         }
     }
 
-    fn ask_with_mark(&mut self, mut request: Request, (value, mask): (u32, u32)) -> io::Result<()> {
+    fn execute_with_mark(&mut self, mut request: Request, (value, mask): (u32, u32)) -> io::Result<()> {
         request.attribute(MARK, &[value, mask].map(u32::to_ne_bytes).concat());
-        self.ask(request)
+        self.execute(request)
     }
 
     fn dump<T>(&mut self, kind: u16, parse: fn(&[u8]) -> Option<T>) -> io::Result<Vec<T>> {
         let mut all = Vec::new();
-        self.ask_for(Request::new(kind, libc::NLM_F_DUMP), |_, message| {
+        self.request_dump(Request::new(kind, libc::NLM_F_DUMP), |_, message| {
             all.extend(parse(message))
         })?;
         Ok(all)
     }
 }
 
-fn short(bytes: &[u8], at: usize) -> u16 {
+fn read_u16(bytes: &[u8], at: usize) -> u16 {
     u16::from_ne_bytes([bytes[at], bytes[at + 1]])
 }
 
-fn ip(bytes: &[u8], family: u16) -> Option<IpAddr> {
+fn read_ip(bytes: &[u8], family: u16) -> Option<IpAddr> {
     match libc::c_int::from(family) {
         libc::AF_INET => Some(IpAddr::from(*bytes.first_chunk::<4>()?)),
         libc::AF_INET6 => Some(IpAddr::from(*bytes.first_chunk::<16>()?)),
@@ -346,8 +351,8 @@ fn write_ip(to: &mut [u8], address: IpAddr) {
     }
 }
 
-fn mark(attributes: &[u8]) -> (u32, u32) {
+fn parse_mark(attributes: &[u8]) -> (u32, u32) {
     let value = attribute(attributes, MARK).unwrap_or_default();
-    let part = |at: usize| value.get(at..at + 4).and_then(word).unwrap_or(0);
+    let part = |at: usize| value.get(at..at + 4).and_then(parse_u32).unwrap_or(0);
     (part(0), part(4))
 }

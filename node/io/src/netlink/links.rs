@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
-use super::route_lookup::{attribute, word};
+use super::route_lookup::{attribute, parse_u32};
 use super::{Netlink, Request};
 
 /// Size of `struct ifinfomsg` in bytes: family, padding, type, index, flags, change.
@@ -80,12 +80,12 @@ impl Netlink {
     /// The netlink request failed or timed out.
     pub fn links(&mut self) -> io::Result<Vec<Link>> {
         let mut question = Request::new(libc::RTM_GETLINK, libc::NLM_F_DUMP);
-        question.octets(&[0; LINK_HEADER]);
+        question.push_bytes(&[0; LINK_HEADER]);
         question.attribute(libc::IFLA_EXT_MASK, &WITHOUT_COUNTERS.to_ne_bytes());
         let mut links = Vec::new();
-        self.ask_for(question, |kind, message| {
+        self.request_dump(question, |kind, message| {
             if kind == libc::RTM_NEWLINK {
-                links.extend(link(message));
+                links.extend(parse_link(message));
             }
         })?;
         self.add_qdiscs(&mut links)?;
@@ -98,9 +98,9 @@ impl Netlink {
         let mut by_index: BTreeMap<u32, &mut Link> =
             links.iter_mut().map(|link| (link.index, link)).collect();
         let mut question = Request::new(libc::RTM_GETQDISC, libc::NLM_F_DUMP);
-        question.octets(&[0; QDISC_HEADER]);
-        let asked = self.ask_for(question, |_, message| {
-            if let Some((index, kind)) = qdisc(message)
+        question.push_bytes(&[0; QDISC_HEADER]);
+        let asked = self.request_dump(question, |_, message| {
+            if let Some((index, kind)) = parse_qdisc(message)
                 && let Some(link) = by_index.get_mut(&index)
             {
                 link.qdiscs.insert(kind);
@@ -115,43 +115,43 @@ impl Netlink {
 }
 
 /// The interface index and the kind of a qdisc that an operator has added. The kernel's default qdiscs have handle 0.
-fn qdisc(message: &[u8]) -> Option<(u32, String)> {
+fn parse_qdisc(message: &[u8]) -> Option<(u32, String)> {
     let kind = attribute(message.get(QDISC_HEADER..)?, libc::TCA_KIND)?;
-    let (index, handle) = (word(&message[4..8])?, word(&message[8..12])?);
-    (handle != 0).then(|| (index, text(kind)))
+    let (index, handle) = (parse_u32(&message[4..8])?, parse_u32(&message[8..12])?);
+    (handle != 0).then(|| (index, parse_c_string(kind)))
 }
 
-fn link(message: &[u8]) -> Option<Link> {
+fn parse_link(message: &[u8]) -> Option<Link> {
     let head = message.get(..LINK_HEADER)?;
     let attributes = &message[LINK_HEADER..];
     let of = |kind: u16| attribute(attributes, kind);
-    let number = |kind: u16| of(kind).and_then(word);
+    let number = |kind: u16| of(kind).and_then(parse_u32);
     let info = of(libc::IFLA_LINKINFO).unwrap_or_default();
     let kind = attribute(info, libc::IFLA_INFO_KIND)
-        .map(text)
+        .map(parse_c_string)
         .unwrap_or_default();
     let data = attribute(info, libc::IFLA_INFO_DATA).unwrap_or_default();
     let is_ethernet = u16::from_ne_bytes([head[2], head[3]]) == libc::ARPHRD_ETHER;
     let address = of(libc::IFLA_ADDRESS).and_then(|address| address.try_into().ok());
     Some(Link {
-        index: word(&head[4..8])?,
-        name: text(of(libc::IFLA_IFNAME)?),
-        vlan: (kind == "vlan").then(|| vlan(data)).flatten(),
-        bond: (kind == "bond").then(|| bond(data)),
+        index: parse_u32(&head[4..8])?,
+        name: parse_c_string(of(libc::IFLA_IFNAME)?),
+        vlan: (kind == "vlan").then(|| parse_vlan(data)).flatten(),
+        bond: (kind == "bond").then(|| parse_bond(data)),
         kind,
         address: address.filter(|_| is_ethernet),
         mtu: number(libc::IFLA_MTU).unwrap_or_default(),
         below: number(libc::IFLA_LINK).filter(|_| of(LINK_NAMESPACE).is_none()),
         master: number(libc::IFLA_MASTER),
-        qdiscs: of(libc::IFLA_QDISC).map(text).into_iter().collect(),
+        qdiscs: of(libc::IFLA_QDISC).map(parse_c_string).into_iter().collect(),
         program: of(PROGRAM)
-            .and_then(|program| attribute(program, PROGRAM_ID).and_then(word))
+            .and_then(|program| attribute(program, PROGRAM_ID).and_then(parse_u32))
             .unwrap_or_default(),
-        has_carrier: word(&head[8..12])? & CARRIER == CARRIER,
+        has_carrier: parse_u32(&head[8..12])? & CARRIER == CARRIER,
     })
 }
 
-fn vlan(data: &[u8]) -> Option<Vlan> {
+fn parse_vlan(data: &[u8]) -> Option<Vlan> {
     let id = attribute(data, VLAN_ID)?;
     let protocol = attribute(data, VLAN_PROTOCOL);
     Some(Vlan {
@@ -161,7 +161,7 @@ fn vlan(data: &[u8]) -> Option<Vlan> {
     })
 }
 
-fn bond(data: &[u8]) -> Bond {
+fn parse_bond(data: &[u8]) -> Bond {
     // In the order of their numbers in if_bonding.h.
     const MODES: &[&str] = &[
         "balance-rr",
@@ -192,7 +192,7 @@ fn bond(data: &[u8]) -> Bond {
 }
 
 /// Decodes a NUL-terminated string.
-fn text(octets: &[u8]) -> String {
+fn parse_c_string(octets: &[u8]) -> String {
     let end = octets
         .iter()
         .position(|octet| *octet == 0)
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vlan_names_the_interface_below() {
+    fn vlan_link_is_parsed_with_its_parent_interface() {
         let mut expected = Link {
             index: 9,
             name: "eth1.7".into(),
@@ -257,9 +257,13 @@ mod tests {
             has_carrier: false,
         };
         let message_of = message(libc::ETH_P_8021Q, &[]);
-        assert_eq!(link(&message_of).as_ref(), Some(&expected));
+        assert_eq!(parse_link(&message_of).as_ref(), Some(&expected));
         for length in 0..message_of.len() {
-            assert_ne!(link(&message_of[..length]).as_ref(), Some(&expected), "{length}");
+            assert_ne!(
+                parse_link(&message_of[..length]).as_ref(),
+                Some(&expected),
+                "{length}"
+            );
         }
         expected.vlan = Some(Vlan {
             id: 7,
@@ -267,11 +271,11 @@ mod tests {
             has_priorities: true,
         });
         let provider = message(0x88a8, &[(VLAN_PRIORITIES, &[0; 8])]);
-        assert_eq!(link(&provider), Some(expected));
+        assert_eq!(parse_link(&provider), Some(expected));
     }
 
     #[test]
-    fn this_host_has_a_loopback_which_is_no_ethernet() {
+    fn loopback_is_listed_without_a_mac_address() {
         let mut netlink = Netlink::open().expect("anybody may ask");
         let links = netlink.links().expect("answered");
         let loopback = links.iter().find(|link| link.name == "lo").expect("each has one");

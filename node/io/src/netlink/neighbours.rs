@@ -4,7 +4,7 @@
 use std::io;
 use std::net::IpAddr;
 
-use super::route_lookup::{address, attribute, word};
+use super::route_lookup::{attribute, parse_address, parse_u32};
 use super::{Netlink, Request, family};
 
 /// Size of `struct ndmsg` in bytes: family, padding, interface, state, flags, type.
@@ -14,7 +14,7 @@ const DESTINATION: u16 = 1;
 const MAC: u16 = 2;
 const MORE_FLAGS: u16 = 15;
 const USE: u8 = 1;
-const LEARNT_ELSEWHERE: u8 = 16;
+const EXTERNALLY_LEARNED: u8 = 16;
 const REACHABLE: u16 = 2;
 const STALE: u16 = 4;
 const DELAY: u16 = 8;
@@ -42,41 +42,42 @@ impl Netlink {
     /// The netlink request failed or timed out.
     pub fn neighbours(&mut self) -> io::Result<Vec<Neighbour>> {
         let mut question = Request::new(libc::RTM_GETNEIGH, libc::NLM_F_DUMP);
-        question.octets(&[0; NEIGHBOUR_HEADER]);
+        question.push_bytes(&[0; NEIGHBOUR_HEADER]);
         let mut neighbours = Vec::new();
-        self.ask_for(question, |kind, message| {
+        self.request_dump(question, |kind, message| {
             if kind == libc::RTM_NEWNEIGH {
-                neighbours.extend(neighbour(message));
+                neighbours.extend(parse_neighbour(message));
             }
         })?;
         Ok(neighbours)
     }
 
-    /// Makes the kernel resolve or confirm a neighbour, as if it had a packet for it. This turns an existing entry into a dynamic one.
+    /// Makes the kernel resolve or confirm a neighbour, as if it had a packet for it. This turns an existing
+    /// entry into a dynamic one.
     ///
     /// # Errors
     /// EPERM without CAP_NET_ADMIN.
     pub fn resolve(&mut self, interface: u32, address: IpAddr) -> io::Result<()> {
         let mut request = Request::new(libc::RTM_NEWNEIGH, libc::NLM_F_CREATE);
-        request.octets(&[family(address), 0, 0, 0]);
-        request.octets(&interface.to_ne_bytes());
-        request.octets(&[0, 0, USE, 0]);
+        request.push_bytes(&[family(address), 0, 0, 0]);
+        request.push_bytes(&interface.to_ne_bytes());
+        request.push_bytes(&[0, 0, USE, 0]);
         request.address(DESTINATION, address);
-        self.ask(request)
+        self.execute(request)
     }
 }
 
-fn neighbour(message: &[u8]) -> Option<Neighbour> {
+fn parse_neighbour(message: &[u8]) -> Option<Neighbour> {
     let (head, attributes) = message.split_at_checked(NEIGHBOUR_HEADER)?;
     let state = u16::from_ne_bytes([head[8], head[9]]);
     let is_known = state & (REACHABLE | STALE | DELAY | PROBE | PERMANENT) != 0;
     let is_managed = attribute(attributes, MORE_FLAGS).is_some();
     let mac = attribute(attributes, MAC).and_then(|mac| mac.try_into().ok());
     Some(Neighbour {
-        interface: word(&head[4..8])?,
-        address: address(attribute(attributes, DESTINATION)?)?,
+        interface: parse_u32(&head[4..8])?,
+        address: parse_address(attribute(attributes, DESTINATION)?)?,
         mac: mac.filter(|_| is_known),
-        is_learnt: state & (PERMANENT | NO_ARP) == 0 && head[10] & LEARNT_ELSEWHERE == 0 && !is_managed,
+        is_learnt: state & (PERMANENT | NO_ARP) == 0 && head[10] & EXTERNALLY_LEARNED == 0 && !is_managed,
     })
 }
 
@@ -108,8 +109,8 @@ mod tests {
             (NO_ARP, found(None, false)),
         ];
         for (state, expected) in cases {
-            assert_eq!(neighbour(&message(state)), Some(expected), "{state}");
-            assert_eq!(neighbour(&message(state)[..19]), None);
+            assert_eq!(parse_neighbour(&message(state)), Some(expected), "{state}");
+            assert_eq!(parse_neighbour(&message(state)[..19]), None);
         }
     }
 }

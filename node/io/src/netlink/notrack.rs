@@ -9,7 +9,7 @@ use std::io::{self, Read, Write};
 use holdfast_protocol::v3::iana::IP_PROTOCOL;
 use socket2::{Domain, Protocol, Socket, Type};
 
-use super::{HEADER, PATIENCE, Request};
+use super::{HEADER, REPLY_TIMEOUT, Request};
 
 /// Constants from nfnetlink.h and nf_tables.h that libc lacks.
 const NFTABLES: u16 = 10;
@@ -34,40 +34,40 @@ const PROTOCOL: u32 = 16;
 const SOURCE: u32 = 0;
 const DESTINATION: u32 = 2;
 /// Interface names are padded to the size of a register, in bytes.
-const NAME: usize = 16;
+const INTERFACE_NAME_LEN: usize = 16;
 
 /// Owns the nftables table of `notrack` rules. The table exists until this value is dropped.
 #[derive(Debug)]
-pub struct Untracked(#[allow(dead_code, reason = "it keeps the table")] Socket);
+pub struct NotrackTable(#[allow(dead_code, reason = "it keeps the table")] Socket);
 
-impl Untracked {
+impl NotrackTable {
     /// Creates the table for subscriber traffic on the interface `tun` and for L2TP traffic on the local
     /// `ports`. Port 0 means IP protocol 115.
     ///
     /// # Errors
     /// EPERM without CAP_NET_ADMIN; EOPNOTSUPP or ENOENT if the kernel lacks nf_tables or a part of it.
     pub fn make(tun: &str, ports: &[u16]) -> io::Result<Self> {
-        match send(&batch(tun, ports, OWNER)) {
+        match send_batch(&build_ruleset(tun, ports, OWNER)) {
             // Older kernels lack the owner flag. The table then outlives the process, and the next process
             // recreates it.
             Err(error) if matches!(error.raw_os_error(), Some(libc::EOPNOTSUPP | libc::EINVAL)) => {
-                send(&batch(tun, ports, 0)).map(Self)
+                send_batch(&build_ruleset(tun, ports, 0)).map(Self)
             }
             outcome => outcome.map(Self),
         }
     }
 }
 
-pub(super) fn table_of(tun: &str) -> String {
+pub(super) fn table_name(tun: &str) -> String {
     format!("holdfast-{tun}")
 }
 
 /// Sends an nftables batch, which the kernel applies atomically.
-pub(super) fn send(batch: &[u8]) -> io::Result<Socket> {
+pub(super) fn send_batch(batch: &[u8]) -> io::Result<Socket> {
     let family = Domain::from(libc::AF_NETLINK);
     let protocol = Protocol::from(libc::NETLINK_NETFILTER);
     let mut socket = Socket::new(family, Type::RAW, Some(protocol))?;
-    socket.set_read_timeout(Some(PATIENCE))?;
+    socket.set_read_timeout(Some(REPLY_TIMEOUT))?;
     socket.write_all(batch)?;
     loop {
         let mut answer = [0; 4096];
@@ -86,27 +86,40 @@ pub(super) fn send(batch: &[u8]) -> io::Result<Socket> {
     }
 }
 
-fn batch(tun: &str, ports: &[u16], flags: u32) -> Vec<u8> {
-    let table = table_of(tun);
+fn build_ruleset(tun: &str, ports: &[u16], flags: u32) -> Vec<u8> {
+    let table = table_name(tun);
     let mut messages = vec![
         // Delete the table of an earlier process. Create it first, because deleting a missing table fails.
-        of_table(NEW_TABLE, libc::NLM_F_CREATE, &table, None),
-        of_table(DELETE_TABLE, 0, &table, None),
-        of_table(NEW_TABLE, libc::NLM_F_CREATE, &table, Some(flags)),
+        table_message(NEW_TABLE, libc::NLM_F_CREATE, &table, None),
+        table_message(DELETE_TABLE, 0, &table, None),
+        table_message(NEW_TABLE, libc::NLM_F_CREATE, &table, Some(flags)),
         chain(&table, "in", PREROUTING),
         chain(&table, "out", OUTPUT),
-        rule(&table, "in", &[meta(INPUT_INTERFACE), is(&name(tun))]),
-        rule(&table, "in", &[way_out(), is(&name(tun))]),
-        rule(&table, "out", &[meta(OUTPUT_INTERFACE), is(&name(tun))]),
+        rule(
+            &table,
+            "in",
+            &[meta(INPUT_INTERFACE), equals(&padded_interface_name(tun))],
+        ),
+        rule(
+            &table,
+            "in",
+            &[fib_output_interface(), equals(&padded_interface_name(tun))],
+        ),
+        rule(
+            &table,
+            "out",
+            &[meta(OUTPUT_INTERFACE), equals(&padded_interface_name(tun))],
+        ),
     ];
     if ports.contains(&0) {
-        messages
-            .extend(["in", "out"].map(|chain| rule(&table, chain, &[meta(PROTOCOL), is(&[IP_PROTOCOL])])));
+        messages.extend(
+            ["in", "out"].map(|chain| rule(&table, chain, &[meta(PROTOCOL), equals(&[IP_PROTOCOL])])),
+        );
     }
     for port in ports.iter().filter(|port| **port != 0) {
         for (chain, at) in [("in", DESTINATION), ("out", SOURCE)] {
-            let udp = [meta(PROTOCOL), is(&[libc::IPPROTO_UDP as u8])];
-            let port = [port_at(at), is(&port.to_be_bytes())];
+            let udp = [meta(PROTOCOL), equals(&[libc::IPPROTO_UDP as u8])];
+            let port = [port_at(at), equals(&port.to_be_bytes())];
             messages.push(rule(&table, chain, &[udp, port].concat()));
         }
     }
@@ -116,7 +129,7 @@ fn batch(tun: &str, ports: &[u16], flags: u32) -> Vec<u8> {
 /// Encodes the messages as one batch, in which only the last message is acknowledged.
 pub(super) fn transaction(messages: Vec<Request>) -> Vec<u8> {
     let last = messages.len();
-    let mut octets = frame(BATCH_BEGIN).finish(0);
+    let mut octets = batch_delimiter(BATCH_BEGIN).finish(0);
     for (index, mut message) in messages.into_iter().enumerate() {
         if index + 1 < last {
             // One acknowledgement is enough. The kernel reports errors even without this flag.
@@ -124,28 +137,28 @@ pub(super) fn transaction(messages: Vec<Request>) -> Vec<u8> {
         }
         octets.extend(message.finish(index as u32 + 1));
     }
-    octets.extend(frame(BATCH_END).finish(last as u32 + 1));
+    octets.extend(batch_delimiter(BATCH_END).finish(last as u32 + 1));
     octets
 }
 
-fn frame(kind: u16) -> Request {
+fn batch_delimiter(kind: u16) -> Request {
     let mut request = Request::new(kind, 0);
     request.0[6] &= !(libc::NLM_F_ACK as u8);
     // struct nfgenmsg: family, version, subsystem in network order.
-    request.octets(&[0, 0]);
-    request.octets(&NFTABLES.to_be_bytes());
+    request.push_bytes(&[0, 0]);
+    request.push_bytes(&NFTABLES.to_be_bytes());
     request
 }
 
 fn message(kind: u16, flags: libc::c_int) -> Request {
     let mut request = Request::new(kind, flags);
-    request.octets(&[libc::NFPROTO_INET as u8, 0, 0, 0]);
+    request.push_bytes(&[libc::NFPROTO_INET as u8, 0, 0, 0]);
     request
 }
 
-fn of_table(kind: u16, flags: libc::c_int, table: &str, marks: Option<u32>) -> Request {
+fn table_message(kind: u16, flags: libc::c_int, table: &str, marks: Option<u32>) -> Request {
     let mut request = message(kind, flags);
-    request.attribute(1, &text(table));
+    request.attribute(1, &nul_terminated(table));
     if let Some(marks) = marks {
         request.attribute(2, &marks.to_be_bytes());
     }
@@ -154,19 +167,19 @@ fn of_table(kind: u16, flags: libc::c_int, table: &str, marks: Option<u32>) -> R
 
 fn chain(table: &str, name: &str, hook: u32) -> Request {
     let mut request = message(NEW_CHAIN, libc::NLM_F_CREATE);
-    request.attribute(1, &text(table));
-    request.attribute(3, &text(name));
+    request.attribute(1, &nul_terminated(table));
+    request.attribute(3, &nul_terminated(name));
     let hook = [(1, hook.to_be_bytes().to_vec()), (2, RAW.to_be_bytes().to_vec())];
     request.attribute(4 | NESTED, &attributes(&hook));
-    request.attribute(7, &text("filter"));
+    request.attribute(7, &nul_terminated("filter"));
     request
 }
 
 /// Builds a `notrack` rule for packets that match all `expressions`.
 fn rule(table: &str, chain: &str, expressions: &[Vec<u8>]) -> Request {
     let mut request = message(NEW_RULE, libc::NLM_F_CREATE | libc::NLM_F_APPEND);
-    request.attribute(1, &text(table));
-    request.attribute(2, &text(chain));
+    request.attribute(1, &nul_terminated(table));
+    request.attribute(2, &nul_terminated(chain));
     let notrack = expression("notrack", &[]);
     let all: Vec<_> = expressions
         .iter()
@@ -183,7 +196,7 @@ fn meta(key: u32) -> Vec<u8> {
 }
 
 /// Builds a `fib` expression that loads the name of the packet's output interface.
-fn way_out() -> Vec<u8> {
+fn fib_output_interface() -> Vec<u8> {
     expression("fib", &[(1, REGISTER), (2, 2), (3, 2)])
 }
 
@@ -191,14 +204,14 @@ fn port_at(offset: u32) -> Vec<u8> {
     expression("payload", &[(1, REGISTER), (2, 2), (3, offset), (4, 2)])
 }
 
-fn is(value: &[u8]) -> Vec<u8> {
+fn equals(value: &[u8]) -> Vec<u8> {
     let value = attributes(&[(1, value.to_vec())]);
     let parts = [
         (1, REGISTER.to_be_bytes().to_vec()),
         (2, 0u32.to_be_bytes().to_vec()),
         (3 | NESTED, value),
     ];
-    attributes(&[(1, text("cmp")), (2 | NESTED, attributes(&parts))])
+    attributes(&[(1, nul_terminated("cmp")), (2 | NESTED, attributes(&parts))])
 }
 
 fn expression(name: &str, words: &[(u16, u32)]) -> Vec<u8> {
@@ -207,8 +220,8 @@ fn expression(name: &str, words: &[(u16, u32)]) -> Vec<u8> {
         .map(|(kind, word)| (*kind, word.to_be_bytes().to_vec()))
         .collect();
     match words.is_empty() {
-        true => attributes(&[(1, text(name))]),
-        false => attributes(&[(1, text(name)), (2 | NESTED, attributes(&words))]),
+        true => attributes(&[(1, nul_terminated(name))]),
+        false => attributes(&[(1, nul_terminated(name)), (2 | NESTED, attributes(&words))]),
     }
 }
 
@@ -220,12 +233,12 @@ pub(crate) fn attributes(all: &[(u16, Vec<u8>)]) -> Vec<u8> {
     inner.0
 }
 
-pub(super) fn text(text: &str) -> Vec<u8> {
+pub(super) fn nul_terminated(text: &str) -> Vec<u8> {
     [text.as_bytes(), &[0]].concat()
 }
 
-fn name(interface: &str) -> Vec<u8> {
+fn padded_interface_name(interface: &str) -> Vec<u8> {
     let mut octets = interface.as_bytes().to_vec();
-    octets.resize(NAME, 0);
+    octets.resize(INTERFACE_NAME_LEN, 0);
     octets
 }

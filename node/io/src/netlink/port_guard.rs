@@ -7,9 +7,11 @@
 use std::io;
 
 use super::Request;
-use super::notrack::{DELETE_TABLE, NESTED, NEW_CHAIN, NEW_TABLE, attributes, send, text, transaction};
+use super::notrack::{
+    DELETE_TABLE, NESTED, NEW_CHAIN, NEW_TABLE, attributes, nul_terminated, send_batch, transaction,
+};
 
-pub(super) fn table_of(tun: &str) -> String {
+pub(super) fn table_name(tun: &str) -> String {
     format!("holdfast-{tun}-ports")
 }
 
@@ -19,10 +21,10 @@ pub(super) fn table_of(tun: &str) -> String {
 /// # Errors
 /// EPERM without `CAP_NET_ADMIN`; EOPNOTSUPP or ENOENT if the kernel has no nftables for the netdev family.
 pub fn guard_ports(tun: &str, ports: &[&str]) -> io::Result<()> {
-    let table = text(&table_of(tun));
+    let table = nul_terminated(&table_name(tun));
     let message = |kind, flags| {
         let mut request = Request::new(kind, flags);
-        request.octets(&[libc::NFPROTO_NETDEV as u8, 0, 0, 0]);
+        request.push_bytes(&[libc::NFPROTO_NETDEV as u8, 0, 0, 0]);
         request.attribute(1, &table);
         request
     };
@@ -33,14 +35,18 @@ pub fn guard_ports(tun: &str, ports: &[&str]) -> io::Result<()> {
         let word = |value: i32| value.to_be_bytes().to_vec();
         let mut chain = message(NEW_CHAIN, libc::NLM_F_CREATE);
         // nf_tables.h: the name; the hook with its number, priority and device; the policy; the type.
-        chain.attribute(3, &text(port));
+        chain.attribute(3, &nul_terminated(port));
         chain.attribute(
             4 | NESTED,
-            &attributes(&[(1, word(libc::NF_NETDEV_INGRESS)), (2, word(0)), (3, text(port))]),
+            &attributes(&[
+                (1, word(libc::NF_NETDEV_INGRESS)),
+                (2, word(0)),
+                (3, nul_terminated(port)),
+            ]),
         );
         chain.attribute(5, &word(libc::NF_DROP));
-        chain.attribute(7, &text("filter"));
+        chain.attribute(7, &nul_terminated("filter"));
         messages.push(chain);
     }
-    send(&transaction(messages)).map(drop)
+    send_batch(&transaction(messages)).map(drop)
 }

@@ -6,7 +6,7 @@
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use super::{HEADER, Netlink, Request, acknowledgement, family};
+use super::{HEADER, Netlink, Request, family, parse_ack};
 
 /// `RTM_F_FIB_MATCH` from linux/rtnetlink.h. Kernels before 4.13 ignore the flag and reply with a host route.
 const FIB_MATCH: u32 = 0x2000;
@@ -17,9 +17,9 @@ pub(super) const ROUTE_HEADER: usize = 12;
 /// Offset of `rtm_flags` in a route message.
 const FLAGS: usize = HEADER + 8;
 /// `NLA_TYPE_MASK`, which removes the nesting and byte order flags from an attribute type.
-const KIND: u16 = 0x3fff;
+const ATTRIBUTE_TYPE_MASK: u16 = 0x3fff;
 /// Size of `struct rtnexthop` in bytes.
-const WAY_HEADER: usize = 8;
+const NEXT_HOP_HEADER: usize = 8;
 
 /// Root DNS servers in different networks, used to check for routes to the internet. Every provider has a
 /// default route or specific routes to them. No packets are sent to them.
@@ -38,7 +38,7 @@ pub const INTERNET6: [IpAddr; 3] = [
 
 /// The result of a route lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Found {
+pub struct MatchedRoute {
     /// Prefix length; 0 is the default route.
     pub prefix: u8,
     /// Index of the output interface, or `None` for a multipath route.
@@ -62,8 +62,8 @@ impl Netlink {
     ///
     /// # Errors
     /// The netlink request failed or timed out.
-    pub fn find_route(&mut self, from: Option<IpAddr>, to: IpAddr) -> io::Result<Option<Found>> {
-        self.look_up(lookup(from, to, None), route)
+    pub fn find_route(&mut self, from: Option<IpAddr>, to: IpAddr) -> io::Result<Option<MatchedRoute>> {
+        self.look_up(lookup_request(from, to, None), parse_route)
     }
 
     /// Looks up the route for a forwarded packet that arrives on `interface`. Returns `None` if there is no
@@ -71,8 +71,13 @@ impl Netlink {
     ///
     /// # Errors
     /// The netlink request failed or timed out.
-    pub fn find_forward(&mut self, from: IpAddr, interface: u32, to: IpAddr) -> io::Result<Option<Found>> {
-        self.look_up(lookup(Some(from), to, Some(interface)), route)
+    pub fn find_forward(
+        &mut self,
+        from: IpAddr,
+        interface: u32,
+        to: IpAddr,
+    ) -> io::Result<Option<MatchedRoute>> {
+        self.look_up(lookup_request(Some(from), to, Some(interface)), parse_route)
     }
 
     /// Returns the gateways towards `to`. The list is empty if `to` is directly connected or unreachable.
@@ -80,8 +85,8 @@ impl Netlink {
     /// # Errors
     /// The netlink request failed or timed out.
     pub fn find_routers(&mut self, to: IpAddr) -> io::Result<Vec<IpAddr>> {
-        let found = self.look_up(lookup(None, to, None), |answer, sequence| {
-            route(answer, sequence)?;
+        let found = self.look_up(lookup_request(None, to, None), |answer, sequence| {
+            parse_route(answer, sequence)?;
             Some(Some(routers(&answer[HEADER + ROUTE_HEADER..])))
         });
         found.map(Option::unwrap_or_default)
@@ -98,8 +103,8 @@ impl Netlink {
         came_by: Option<u32>,
         to: IpAddr,
     ) -> io::Result<Vec<Hop>> {
-        let found = self.look_up(lookup(from, to, came_by), |answer, sequence| {
-            route(answer, sequence)?;
+        let found = self.look_up(lookup_request(from, to, came_by), |answer, sequence| {
+            parse_route(answer, sequence)?;
             Some(Some(hops(&answer[HEADER + ROUTE_HEADER..])))
         });
         found.map(Option::unwrap_or_default)
@@ -120,7 +125,7 @@ impl Netlink {
             if let Some(route) = read(answer, self.sequence) {
                 found = route;
             }
-            match acknowledgement(answer, self.sequence) {
+            match parse_ack(answer, self.sequence) {
                 Some(Ok(())) => return Ok(found),
                 Some(Err(error)) if is_no_route(&error) => return Ok(None),
                 Some(Err(error)) => return Err(error),
@@ -145,13 +150,13 @@ fn is_no_route(error: &io::Error) -> bool {
     error.raw_os_error().is_some_and(|code| codes.contains(&code))
 }
 
-fn lookup(from: Option<IpAddr>, to: IpAddr, interface: Option<u32>) -> Request {
+fn lookup_request(from: Option<IpAddr>, to: IpAddr, interface: Option<u32>) -> Request {
     let bits = |address: IpAddr| if address.is_ipv4() { 32 } else { 128 };
     let from = from.filter(|from| from.is_ipv4() == to.is_ipv4());
     let mut request = Request::new(libc::RTM_GETROUTE, 0);
     // struct rtmsg: family, lengths of destination and source, TOS, table, protocol, scope, type, flags.
-    request.octets(&[family(to), bits(to), from.map_or(0, bits), 0, 0, 0, 0, 0]);
-    request.octets(&FIB_MATCH.to_ne_bytes());
+    request.push_bytes(&[family(to), bits(to), from.map_or(0, bits), 0, 0, 0, 0, 0]);
+    request.push_bytes(&FIB_MATCH.to_ne_bytes());
     request.address(libc::RTA_DST, to);
     if let Some(from) = from {
         request.address(libc::RTA_SRC, from);
@@ -164,7 +169,7 @@ fn lookup(from: Option<IpAddr>, to: IpAddr, interface: Option<u32>) -> Request {
 
 /// Parses the route in the reply to request `sequence`. Returns `Some(None)` for an unusable route, and
 /// `None` for any other message.
-fn route(answer: &[u8], sequence: u32) -> Option<Option<Found>> {
+fn parse_route(answer: &[u8], sequence: u32) -> Option<Option<MatchedRoute>> {
     let head = answer.first_chunk::<{ HEADER + ROUTE_HEADER }>()?;
     let word = |at: usize| u32::from_ne_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
     if u16::from_ne_bytes([head[4], head[5]]) != libc::RTM_NEWROUTE || word(8) != sequence {
@@ -173,17 +178,17 @@ fn route(answer: &[u8], sequence: u32) -> Option<Option<Found>> {
     let kind = head[HEADER + 7];
     let usable = matches!(kind, libc::RTN_UNICAST | libc::RTN_LOCAL) && word(FLAGS) & UNUSABLE == 0;
     let attributes = &answer[HEADER + ROUTE_HEADER..];
-    let interface = attribute(attributes, libc::RTA_OIF).and_then(self::word);
-    Some(usable.then_some(Found {
+    let interface = attribute(attributes, libc::RTA_OIF).and_then(self::parse_u32);
+    Some(usable.then_some(MatchedRoute {
         prefix: head[HEADER + 1],
         interface,
-        gateway: attribute(attributes, libc::RTA_GATEWAY).and_then(address),
+        gateway: attribute(attributes, libc::RTA_GATEWAY).and_then(parse_address),
     }))
 }
 
 /// Returns the output interface and the attributes of the route itself and of each multipath next hop.
-fn ways(attributes: &[u8]) -> Vec<(Option<u32>, &[u8])> {
-    let interface = attribute(attributes, libc::RTA_OIF).and_then(word);
+fn next_hop_attributes(attributes: &[u8]) -> Vec<(Option<u32>, &[u8])> {
+    let interface = attribute(attributes, libc::RTA_OIF).and_then(parse_u32);
     let mut found = vec![(interface, attributes)];
     let mut ways = attribute(attributes, libc::RTA_MULTIPATH).unwrap_or_default();
     // struct rtnexthop: length with its attributes, flags, weight, interface.
@@ -191,43 +196,43 @@ fn ways(attributes: &[u8]) -> Vec<(Option<u32>, &[u8])> {
         .first_chunk()
         .map(|length| usize::from(u16::from_ne_bytes(*length)))
     {
-        let Some(way) = ways.get(WAY_HEADER..length) else {
+        let Some(way) = ways.get(NEXT_HOP_HEADER..length) else {
             break;
         };
-        found.push((word(&ways[4..WAY_HEADER]), way));
+        found.push((parse_u32(&ways[4..NEXT_HOP_HEADER]), way));
         ways = ways.get(length.next_multiple_of(4)..).unwrap_or_default();
     }
     found
 }
 
 fn hops(attributes: &[u8]) -> Vec<Hop> {
-    let ways = ways(attributes).into_iter();
+    let ways = next_hop_attributes(attributes).into_iter();
     ways.filter_map(|(interface, way)| {
-        let router = router(way);
+        let router = parse_gateway(way);
         interface.map(|interface| Hop { interface, router })
     })
     .collect()
 }
 
 fn routers(attributes: &[u8]) -> Vec<IpAddr> {
-    let ways = ways(attributes).into_iter();
-    ways.filter_map(|(_, way)| router(way)).collect()
+    let ways = next_hop_attributes(attributes).into_iter();
+    ways.filter_map(|(_, way)| parse_gateway(way)).collect()
 }
 
 /// Parses the gateway. A gateway of the other address family is in RTA_VIA, after a two-byte family field.
-fn router(attributes: &[u8]) -> Option<IpAddr> {
+fn parse_gateway(attributes: &[u8]) -> Option<IpAddr> {
     let via = || attribute(attributes, libc::RTA_VIA)?.get(2..);
     attribute(attributes, libc::RTA_GATEWAY)
         .or_else(via)
-        .and_then(address)
+        .and_then(parse_address)
 }
 
-pub(super) fn address(octets: &[u8]) -> Option<IpAddr> {
+pub(super) fn parse_address(octets: &[u8]) -> Option<IpAddr> {
     let v4 = <[u8; 4]>::try_from(octets).map(IpAddr::from).ok();
     v4.or_else(|| <[u8; 16]>::try_from(octets).map(IpAddr::from).ok())
 }
 
-pub(super) fn word(octets: &[u8]) -> Option<u32> {
+pub(super) fn parse_u32(octets: &[u8]) -> Option<u32> {
     octets.try_into().map(u32::from_ne_bytes).ok()
 }
 
@@ -237,7 +242,7 @@ pub(crate) fn attribute(mut attributes: &[u8], wanted: u16) -> Option<&[u8]> {
         let head = attributes.first_chunk::<4>()?;
         let length = usize::from(u16::from_ne_bytes([head[0], head[1]]));
         let value = attributes.get(4..length)?;
-        if u16::from_ne_bytes([head[2], head[3]]) & KIND == wanted {
+        if u16::from_ne_bytes([head[2], head[3]]) & ATTRIBUTE_TYPE_MASK == wanted {
             return Some(value);
         }
         attributes = attributes.get(length.next_multiple_of(4)..)?;
@@ -251,7 +256,7 @@ mod tests {
     const ROUTER: [u8; 4] = [10, 1, 1, 1];
 
     /// Builds a reply with a /16 route through interface 7.
-    fn answer(kind: u8, flags: u32) -> Vec<u8> {
+    fn route_reply(kind: u8, flags: u32) -> Vec<u8> {
         let mut answer = vec![0; HEADER + ROUTE_HEADER];
         answer[4..6].copy_from_slice(&libc::RTM_NEWROUTE.to_ne_bytes());
         answer[8..12].copy_from_slice(&3u32.to_ne_bytes());
@@ -270,8 +275,8 @@ mod tests {
     }
 
     #[test]
-    fn a_route_is_read_and_what_drops_or_has_no_carrier_is_none() {
-        let good = Found {
+    fn blackhole_reject_and_link_down_routes_are_unusable() {
+        let good = MatchedRoute {
             prefix: 16,
             interface: Some(7),
             gateway: Some(ROUTER.into()),
@@ -287,20 +292,20 @@ mod tests {
         ];
         for (kind, flags, expected) in cases {
             assert_eq!(
-                route(&answer(kind, flags), 3),
+                parse_route(&route_reply(kind, flags), 3),
                 Some(expected),
                 "{kind}, {flags:#x}"
             );
         }
         assert_eq!(
-            route(&answer(libc::RTN_UNICAST, 0), 4),
+            parse_route(&route_reply(libc::RTN_UNICAST, 0), 4),
             None,
             "another question's"
         );
     }
 
     #[test]
-    fn each_way_of_a_route_has_its_router_of_either_family() {
+    fn multipath_next_hops_are_parsed_with_ipv4_and_ipv6_gateways() {
         let attribute = |kind: u16, value: &[u8]| {
             let length = (4 + value.len()) as u16;
             let mut octets = [&length.to_ne_bytes()[..], &kind.to_ne_bytes(), value].concat();
@@ -308,7 +313,7 @@ mod tests {
             octets
         };
         let way = |attributes: Vec<u8>| {
-            let length = (WAY_HEADER + attributes.len()) as u16;
+            let length = (NEXT_HOP_HEADER + attributes.len()) as u16;
             let interface = 7u32.to_ne_bytes();
             [&length.to_ne_bytes()[..], &[0; 2], &interface, &attributes].concat()
         };
@@ -336,16 +341,16 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_may_be_cut_anywhere() {
-        let whole = answer(libc::RTN_UNICAST, 0);
+    fn truncated_route_reply_is_tolerated() {
+        let whole = route_reply(libc::RTN_UNICAST, 0);
         for length in 0..whole.len() {
-            let found = route(&whole[..length], 3).flatten();
+            let found = parse_route(&whole[..length], 3).flatten();
             assert!(found.is_none_or(|found| found.gateway.is_none()), "{length}");
         }
     }
 
     #[test]
-    fn the_kernel_finds_a_way_to_ourselves_and_none_from_a_stranger() {
+    fn lookup_finds_loopback_route_but_not_from_non_local_source() {
         let mut netlink = Netlink::open().expect("anybody may ask");
         let (home, stranger) = ([127, 0, 0, 1].into(), [192, 0, 2, 77].into());
         for from in [None, Some(home)] {

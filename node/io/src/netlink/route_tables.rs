@@ -7,7 +7,7 @@ use std::os::fd::AsRawFd;
 
 use ipnet::IpNet;
 
-use super::route_lookup::{ROUTE_HEADER, address, attribute, word};
+use super::route_lookup::{ROUTE_HEADER, attribute, parse_address, parse_u32};
 use super::{Netlink, ROUTE_PROTOCOL, Request};
 
 /// `NETLINK_GET_STRICT_CHK` makes the kernel apply the filter in a dump request. Kernels before 4.20 lack the
@@ -21,7 +21,9 @@ impl Netlink {
     /// The netlink request failed or timed out.
     pub fn own_networks(&mut self) -> io::Result<Vec<IpNet>> {
         let mut networks = Vec::new();
-        self.dump_routes(libc::RT_TABLE_LOCAL, 0, |route| networks.extend(own(route)))?;
+        self.dump_routes(libc::RT_TABLE_LOCAL, 0, |route| {
+            networks.extend(parse_local_route(route))
+        })?;
         Ok(networks)
     }
 
@@ -32,7 +34,7 @@ impl Netlink {
     pub fn our_routes(&mut self, interface: u32, table: u32) -> io::Result<Vec<(IpNet, u32)>> {
         let mut routes = Vec::new();
         self.dump_routes(0, ROUTE_PROTOCOL, |route| {
-            routes.extend(ours(route, interface, table))
+            routes.extend(parse_holdfast_route(route, interface, table))
         })?;
         Ok(routes)
     }
@@ -48,7 +50,8 @@ impl Netlink {
             libc::setsockopt(self.socket.as_raw_fd(), libc::SOL_NETLINK, STRICT, value, length)
         };
         for family in [libc::AF_INET, libc::AF_INET6] {
-            // struct rtmsg: family, lengths of destination and source, TOS, table, protocol, scope, type; its flags follow.
+            // struct rtmsg: family, lengths of destination and source, TOS, table, protocol, scope, type; its
+            // flags follow.
             self.dump_family([family as u8, 0, 0, 0, table, protocol, 0, 0], &mut take)?;
         }
         Ok(())
@@ -56,9 +59,9 @@ impl Netlink {
 
     fn dump_family(&mut self, which: [u8; 8], mut take: impl FnMut(&[u8])) -> io::Result<()> {
         let mut question = Request::new(libc::RTM_GETROUTE, libc::NLM_F_DUMP);
-        question.octets(&which);
-        question.octets(&0u32.to_ne_bytes());
-        let asked = self.ask_for(question, |kind, route| {
+        question.push_bytes(&which);
+        question.push_bytes(&0u32.to_ne_bytes());
+        let asked = self.request_dump(question, |kind, route| {
             if kind == libc::RTM_NEWROUTE {
                 take(route);
             }
@@ -79,20 +82,20 @@ impl Netlink {
 }
 
 /// Returns the destination of a route if the route is in the local table.
-fn own(route: &[u8]) -> Option<IpNet> {
+fn parse_local_route(route: &[u8]) -> Option<IpNet> {
     let head = route.get(..ROUTE_HEADER)?;
     let (length, table) = (head[1], head[4]);
-    let to = address(attribute(&route[ROUTE_HEADER..], libc::RTA_DST)?)?;
+    let to = parse_address(attribute(&route[ROUTE_HEADER..], libc::RTA_DST)?)?;
     (table == libc::RT_TABLE_LOCAL)
         .then(|| IpNet::new(to, length).ok())
         .flatten()
 }
 
-fn ours(route: &[u8], interface: u32, table: u32) -> Option<(IpNet, u32)> {
+fn parse_holdfast_route(route: &[u8], interface: u32, table: u32) -> Option<(IpNet, u32)> {
     let (head, attributes) = route.split_at_checked(ROUTE_HEADER)?;
     let (length, protocol) = (head[1], head[5]);
-    let number = |kind| attribute(attributes, kind).and_then(word);
-    let to = IpNet::new(address(attribute(attributes, libc::RTA_DST)?)?, length).ok()?;
+    let number = |kind| attribute(attributes, kind).and_then(parse_u32);
+    let to = IpNet::new(parse_address(attribute(attributes, libc::RTA_DST)?)?, length).ok()?;
     let is_meant =
         (protocol, number(libc::RTA_OIF)?, number(libc::RTA_TABLE)?) == (ROUTE_PROTOCOL, interface, table);
     is_meant.then(|| (to, number(libc::RTA_PRIORITY).unwrap_or(0)))
@@ -112,17 +115,17 @@ mod tests {
     }
 
     #[test]
-    fn routes_of_the_local_table_alone_are_ours_and_one_may_be_cut_anywhere() {
+    fn only_complete_routes_of_the_local_table_are_parsed() {
         let ours = route(255, [127, 0, 0, 0], 8);
-        assert_eq!(own(&ours), "127.0.0.0/8".parse().ok());
-        assert_eq!(own(&route(254, [10, 1, 0, 0], 16)), None);
+        assert_eq!(parse_local_route(&ours), "127.0.0.0/8".parse().ok());
+        assert_eq!(parse_local_route(&route(254, [10, 1, 0, 0], 16)), None);
         for length in 0..ours.len() {
-            assert_eq!(own(&ours[..length]), None);
+            assert_eq!(parse_local_route(&ours[..length]), None);
         }
     }
 
     #[test]
-    fn this_host_takes_its_loopback_and_is_asked_again_and_again() {
+    fn local_networks_include_loopback_and_socket_is_reusable() {
         let mut netlink = Netlink::open().expect("anybody may ask");
         let home = std::net::IpAddr::from([127, 0, 0, 1]);
         for _ in 0..2 {

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use super::route_lookup::{attribute, word};
+use super::route_lookup::{attribute, parse_u32};
 use super::{Netlink, Request};
 
 /// Size of `struct fib_rule_hdr` in bytes.
@@ -34,7 +34,7 @@ impl Netlink {
     pub fn routes_by_user(&mut self, user: u32) -> io::Result<bool> {
         let range = |rule: &[u8]| {
             let (first, last) = attribute(rule, UID_RANGE)?.split_at_checked(4)?;
-            Some(word(first)?..=word(last)?)
+            Some(parse_u32(first)?..=parse_u32(last)?)
         };
         self.any_rule(|rule| range(rule).is_some_and(|range| range.contains(&user) != range.contains(&0)))
     }
@@ -47,7 +47,7 @@ impl Netlink {
         let mut marks = Vec::new();
         self.any_rule(|rule| {
             let [value, mask] =
-                [MARK, MARK_MASK].map(|kind| attribute(rule, kind).and_then(word).unwrap_or(0));
+                [MARK, MARK_MASK].map(|kind| attribute(rule, kind).and_then(parse_u32).unwrap_or(0));
             marks.extend(match value & mask {
                 0 => 1u32.checked_shl(mask.trailing_zeros()),
                 mark => Some(mark),
@@ -60,9 +60,9 @@ impl Netlink {
     /// Whether the attributes of any rule satisfy `matches`.
     fn any_rule(&mut self, mut matches: impl FnMut(&[u8]) -> bool) -> io::Result<bool> {
         let mut question = Request::new(libc::RTM_GETRULE, libc::NLM_F_DUMP);
-        question.octets(&[0; RULE_HEADER]);
+        question.push_bytes(&[0; RULE_HEADER]);
         let mut is_so = false;
-        let asked = self.ask_for(question, |_, rule| {
+        let asked = self.request_dump(question, |_, rule| {
             is_so |= matches(rule.get(RULE_HEADER..).unwrap_or_default());
         });
         match asked {

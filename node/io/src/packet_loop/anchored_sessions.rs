@@ -16,16 +16,16 @@ use std::sync::Arc;
 
 use holdfast_dataplane::DropReason;
 use holdfast_dataplane::downlink::{self, HEADROOM};
-use holdfast_dataplane::uplink::{self, Policy};
+use holdfast_dataplane::uplink::{self, ShardPolicy};
 use holdfast_protocol::TunnelId;
 
 use super::Worker;
 use crate::batch::{BATCH, ReceiveBatch};
-use crate::inter_node::bundle::{self, Parcel};
+use crate::inter_node::bundle::{self, PacketBundle};
 use crate::inter_node::receiver::Receiver;
 use crate::inter_node::sender::{Sender, Transport};
 use crate::inter_node::sockets::Sockets;
-use crate::inter_node::{Lane, NotPassed, Passage};
+use crate::inter_node::{InterNodeError, InterNodeTransport, Lane};
 use crate::socket::ShardSocket;
 
 const SWITCHED: u8 = 0;
@@ -40,14 +40,17 @@ const UPSTREAM_HEADER: usize = 6;
 const PASSED_PER_ROUND: u64 = 4 * BATCH as u64;
 
 /// This thread's sender, receiver and socket for inter-node forwarding.
-pub(super) struct Members {
+pub(super) struct InterNodeIo {
     pub(super) sender: Sender,
     receiver: Receiver,
     socket: ShardSocket,
 }
 
-impl Members {
-    pub(super) fn new((passage, sockets): (Arc<dyn Passage>, Sockets), policy: &Policy) -> Self {
+impl InterNodeIo {
+    pub(super) fn new(
+        (passage, sockets): (Arc<dyn InterNodeTransport>, Sockets),
+        policy: &ShardPolicy,
+    ) -> Self {
         Self {
             sender: Sender::new(passage.clone(), sockets.sending, policy.shard as Lane),
             receiver: Receiver::new(passage),
@@ -58,14 +61,14 @@ impl Members {
 
 impl Worker {
     /// Passes the packet of `length` bytes in the free slot to the node that owns the session.
-    pub(super) fn pass(&mut self, index: u32, length: usize) {
+    pub(super) fn forward_to_owner(&mut self, index: u32, length: usize) {
         let session = self.table.session(index);
         if !session.open && session.shared.onward().is_none() {
             return self.count_drops_of(index, DropReason::NotOpen, 1);
         }
         let packet = &self.send.slot()[HEADROOM..HEADROOM + length];
         let tunnel = self.table.tunnel_of(session).id;
-        let members = self.members.as_mut().ok_or(NotPassed::NoOwner);
+        let members = self.members.as_mut().ok_or(InterNodeError::NoOwner);
         match members.and_then(|members| members.sender.send(self.now, tunnel, packet)) {
             Ok(transport) => {
                 self.shard.counters.count_passed_on(1);
@@ -73,28 +76,28 @@ impl Worker {
                     self.shard.counters.count_passed_by_stream();
                 }
             }
-            Err(NotPassed::NoOwner)
+            Err(InterNodeError::NoOwner)
                 if !downlink::is_anchored_elsewhere(&self.table, session)
                     && !self.table.is_ethernet(session) =>
             {
                 self.shard.counters.count_drop(DropReason::NoIpsec);
             }
-            Err(NotPassed::NoOwner) => self.count_drops_of(index, DropReason::NoOwner, 1),
-            Err(NotPassed::Full) => self.count_drops_of(index, DropReason::PassFull, 1),
+            Err(InterNodeError::NoOwner) => self.count_drops_of(index, DropReason::NoOwner, 1),
+            Err(InterNodeError::Full) => self.count_drops_of(index, DropReason::PassFull, 1),
         }
     }
 
     /// Passes an MPPE frame from a subscriber to the node that has the session's keys.
-    pub(super) fn pass_upstream(&mut self, index: u32, frame: &[u8], tos: u8) {
-        self.pass_with_ids(index, [UPSTREAM << 4, tos], frame);
+    pub(super) fn forward_mppe_to_owner(&mut self, index: u32, frame: &[u8], tos: u8) {
+        self.forward_with_ids(index, [UPSTREAM << 4, tos], frame);
     }
 
     /// Passes a frame of an Ethernet pseudowire to the node that uses the trunk for it.
-    pub(super) fn pass_frame(&mut self, index: u32, frame: &[u8]) {
-        self.pass_with_ids(index, [ETHERNET << 4, 0], frame);
+    pub(super) fn forward_ethernet_to_owner(&mut self, index: u32, frame: &[u8]) {
+        self.forward_with_ids(index, [ETHERNET << 4, 0], frame);
     }
 
-    fn pass_with_ids(&mut self, index: u32, [kind, tos]: [u8; 2], frame: &[u8]) {
+    fn forward_with_ids(&mut self, index: u32, [kind, tos]: [u8; 2], frame: &[u8]) {
         let session = self.table.session(index);
         let [a, b] = self.table.tunnel_of(session).id.get().to_be_bytes();
         let [c, d] = session.id.get().to_be_bytes();
@@ -107,25 +110,25 @@ impl Worker {
         let (header, rest) = slot.split_at_mut(UPSTREAM_HEADER);
         header.copy_from_slice(&[kind, tos, a, b, c, d]);
         rest.copy_from_slice(frame);
-        self.pass(index, UPSTREAM_HEADER + frame.len());
+        self.forward_to_owner(index, UPSTREAM_HEADER + frame.len());
     }
 
     /// Forwards the packet of `length` bytes in the free slot to the shard of its session's tunnel. Sending
     /// from two shards would reorder packets, because they flush at different times, and the peer would drop
     /// the late ones.
-    pub(super) fn pass_to_shard(&mut self, shard: usize, tunnel: TunnelId, length: usize) {
+    pub(super) fn forward_to_shard(&mut self, shard: usize, tunnel: TunnelId, length: usize) {
         self.parcels[shard].push(tunnel.get(), &self.send.slot()[HEADROOM..HEADROOM + length]);
         if self.parcels[shard].is_full() {
-            self.send_parcel(shard);
+            self.send_bundle(shard);
         }
     }
 
     /// Sends the packets that have been collected for other shards and other members.
-    pub(super) fn flush_passed(&mut self) {
+    pub(super) fn flush_forwarded(&mut self) {
         let own = self.shard.policy.shard;
         for shard in (0..self.parcels.len()).filter(|shard| *shard != own) {
             if self.parcels[shard].packets > 0 {
-                self.send_parcel(shard);
+                self.send_bundle(shard);
             }
         }
         if let Some(members) = &mut self.members {
@@ -134,7 +137,7 @@ impl Worker {
         }
     }
 
-    fn send_parcel(&mut self, shard: usize) {
+    fn send_bundle(&mut self, shard: usize) {
         let parcel = std::mem::take(&mut self.parcels[shard]);
         let (packets, neighbour) = (parcel.packets, &self.shard.shards[shard]);
         if neighbour.passed.try_send(parcel).is_ok() {
@@ -151,7 +154,7 @@ impl Worker {
         let Ok(count) = receive.receive(&members.socket) else {
             return 0;
         };
-        self.take_updates();
+        self.apply_table_updates();
         self.shard
             .counters
             .count_drops(DropReason::PassFull, receive.lost());
@@ -160,7 +163,7 @@ impl Worker {
                 self.unpack(&mut receive.octets()[place]);
             }
         }
-        self.take_own_parcel();
+        self.handle_own_bundle();
         count
     }
 
@@ -176,41 +179,41 @@ impl Worker {
                 parcels[shard].push(tunnel, packet);
             });
         if members.receiver.take_gap() {
-            self.probing.note_passage_gap(self.now);
+            self.probing.note_inter_node_loss(self.now);
         }
         if unpacked.is_err() {
             self.shard.counters.count_drop(DropReason::PassRefused);
         }
         for shard in 0..policy.shards {
             match self.parcels[shard].is_full() {
-                true if shard == policy.shard => self.take_own_parcel(),
-                true => self.send_parcel(shard),
+                true if shard == policy.shard => self.handle_own_bundle(),
+                true => self.send_bundle(shard),
                 false => {}
             }
         }
     }
 
-    fn take_own_parcel(&mut self) {
+    fn handle_own_bundle(&mut self) {
         let own = self.shard.policy.shard;
         let mut parcel = std::mem::take(&mut self.parcels[own]);
-        self.take_parcel(&mut parcel);
+        self.handle_bundle(&mut parcel);
         parcel.clear();
         self.parcels[own] = parcel;
     }
 
     /// Handles the packet bundles from other shards, and the packets that arrived over the TLS connections.
-    pub(super) fn take_passed(&mut self) {
+    pub(super) fn receive_forwarded(&mut self) {
         let mut packets = 0;
         while packets < PASSED_PER_ROUND
             && let Ok(mut parcel) = self.shard.mailbox.passed.try_recv()
         {
-            self.take_updates();
-            self.take_parcel(&mut parcel);
+            self.apply_table_updates();
+            self.handle_bundle(&mut parcel);
             packets += parcel.packets;
         }
     }
 
-    fn take_parcel(&mut self, parcel: &mut Parcel) {
+    fn handle_bundle(&mut self, parcel: &mut PacketBundle) {
         self.shard.counters.count_passed_in(parcel.packets);
         if self.clearing.is_some() {
             return self
@@ -228,11 +231,11 @@ impl Worker {
         while let Some((_, place)) = bundle::record(bytes, at) {
             at = place.end;
             let taken = match bytes[place.clone()].first().map(|first| first >> 4) {
-                Some(SWITCHED) => self.take_passed_frame(&bytes[place]),
-                Some(UPSTREAM) => self.take_upstream(bytes, place),
-                Some(ETHERNET) => self.take_passed_ethernet(&bytes[place]),
-                Some(PROBE_REPLY) => self.take_passed_probe_reply(&bytes[place]),
-                _ => self.take_downstream(&bytes[place]),
+                Some(SWITCHED) => self.handle_forwarded_switched_frame(&bytes[place]),
+                Some(UPSTREAM) => self.handle_forwarded_mppe(bytes, place),
+                Some(ETHERNET) => self.handle_forwarded_ethernet(&bytes[place]),
+                Some(PROBE_REPLY) => self.handle_forwarded_probe_reply(&bytes[place]),
+                _ => self.handle_forwarded_downstream(&bytes[place]),
             };
             if let Err(reason) = taken {
                 self.shard.counters.count_drop(reason);
@@ -241,20 +244,20 @@ impl Worker {
         self.write_coalesced(bytes);
     }
 
-    fn take_upstream(&mut self, bytes: &mut [u8], place: Range<usize>) -> Result<(), DropReason> {
+    fn handle_forwarded_mppe(&mut self, bytes: &mut [u8], place: Range<usize>) -> Result<(), DropReason> {
         let start = place.start + UPSTREAM_HEADER;
         let split = bytes[place].split_first_chunk_mut::<UPSTREAM_HEADER>();
         let (&mut [_, tos, a, b, c, d], frame) = split.ok_or(DropReason::Runt)?;
         let ids = (u16::from_be_bytes([a, b]), u16::from_be_bytes([c, d]));
         let now_ms = self.now.as_millis() as u64;
-        let judged = uplink::classify_passed(&mut self.table, &self.shard.policy, ids, frame, now_ms);
+        let judged = uplink::classify_forwarded(&mut self.table, &self.shard.policy, ids, frame, now_ms);
         if let Some(packet) = self.dispatch(judged, tos, frame) {
             self.coalesce(bytes, start + packet.start..start + packet.end);
         }
         Ok(())
     }
 
-    fn take_passed_ethernet(&mut self, record: &[u8]) -> Result<(), DropReason> {
+    fn handle_forwarded_ethernet(&mut self, record: &[u8]) -> Result<(), DropReason> {
         let (&[_, _, a, b, c, d], frame) = record
             .split_first_chunk::<UPSTREAM_HEADER>()
             .ok_or(DropReason::Runt)?;
@@ -265,11 +268,11 @@ impl Worker {
         if !self.table.is_anchor(self.table.session(index)) {
             return Err(DropReason::PassAstray);
         }
-        self.take_frame(index, frame);
+        self.handle_peer_frame(index, frame);
         Ok(())
     }
 
-    fn take_downstream(&mut self, packet: &[u8]) -> Result<(), DropReason> {
+    fn handle_forwarded_downstream(&mut self, packet: &[u8]) -> Result<(), DropReason> {
         let free = self.free_slot()[HEADROOM..].get_mut(..packet.len());
         free.ok_or(DropReason::Oversize)?.copy_from_slice(packet);
         // Look up the session by destination address, because the sender's copy of the session table may be

@@ -1,7 +1,7 @@
 //! Clears the packets that queued up during a stall or a restart, before the thread handles anything else.
 //!
 //! Old user data is dropped rather than delivered late. Control traffic is kept unless the stall was long
-//! ([`Keep`]): a node that stalls repeatedly would otherwise drop every retransmission too, and the LAC would
+//! ([`BacklogFilter`]): a node that stalls repeatedly would otherwise drop every retransmission too, and the LAC would
 //! give up the tunnel. Table updates are never dropped. Outgoing control plane messages are also kept,
 //! because duplicate control messages are harmless and PPP frames carry a deadline.
 //!
@@ -13,14 +13,14 @@ use std::time::Duration;
 use holdfast_dataplane::DropReason;
 use holdfast_dataplane::offload::Split;
 use holdfast_dataplane::offload::vnet::VNET_HEADER;
-use holdfast_dataplane::uplink::Uplink;
+use holdfast_dataplane::uplink::UplinkAction;
 use holdfast_telemetry::throttled;
 use nix::errno::Errno;
 
 use super::Worker;
 use crate::batch::{BATCH, ReceiveBatch};
 use crate::clock;
-use crate::inbound::SETUP_LIFE;
+use crate::inbound::SETUP_MESSAGE_MAX_AGE;
 use crate::process::stall::StallDetector;
 use crate::tun::TunQueue;
 use crate::xdp::RING_PACKETS;
@@ -36,32 +36,34 @@ const BACKLOG_LIMIT: u64 = 16_384;
 
 /// Queued control messages are dropped after a longer stall, because the LAC has retransmitted all of them by
 /// then (RFC 2661 §5.8 suggests at most 8 seconds between copies).
-const CONTROL_LIFE: Duration = Duration::from_secs(10);
+const MAX_CONTROL_MESSAGE_AGE: Duration = Duration::from_secs(10);
 
 /// The control traffic that is still handled while the backlog is cleared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Keep {
+pub(super) enum BacklogFilter {
     Nothing,
     /// Control messages of existing tunnels, and LCP echoes. Duplicates of these do no harm.
     Established,
     AllControl,
 }
 
-impl Keep {
-    fn after(stall: Duration) -> Self {
+impl BacklogFilter {
+    fn for_stall(stall: Duration) -> Self {
         match () {
-            () if stall < SETUP_LIFE => Self::AllControl,
-            () if stall < CONTROL_LIFE => Self::Established,
+            () if stall < SETUP_MESSAGE_MAX_AGE => Self::AllControl,
+            () if stall < MAX_CONTROL_MESSAGE_AGE => Self::Established,
             () => Self::Nothing,
         }
     }
 
-    pub(super) fn covers(self, kind: &Uplink, datagram: &[u8]) -> bool {
+    pub(super) fn allows(self, kind: &UplinkAction, datagram: &[u8]) -> bool {
         let needed = match kind {
-            Uplink::Control { tunnel: 0, .. } | Uplink::Ppp { .. } | Uplink::Early { .. } => Self::AllControl,
-            Uplink::Control { .. } | Uplink::LcpEcho { .. } => Self::Established,
+            UplinkAction::Control { tunnel: 0, .. }
+            | UplinkAction::Ppp { .. }
+            | UplinkAction::Early { .. } => Self::AllControl,
+            UplinkAction::Control { .. } | UplinkAction::LcpEcho { .. } => Self::Established,
             // The T bit of the L2TP header marks a control message.
-            Uplink::Foreign { .. } if datagram.first().is_some_and(|flags| flags & 0x80 != 0) => {
+            UplinkAction::Foreign { .. } if datagram.first().is_some_and(|flags| flags & 0x80 != 0) => {
                 Self::Established
             }
             _ => return false,
@@ -71,17 +73,18 @@ impl Keep {
 }
 
 impl Worker {
-    /// Clears the backlog if the thread has stalled, and notes whether the next batch may be forwarded. Returns the time since boot.
-    pub(super) fn look_for_stall(&mut self, receive: &mut ReceiveBatch) -> Duration {
+    /// Clears the backlog if the thread has stalled, and notes whether the next batch may be forwarded.
+    /// Returns the time since boot.
+    pub(super) fn check_for_stall(&mut self, receive: &mut ReceiveBatch) -> Duration {
         let now = clock::since_boot();
         self.forwards = (now.as_millis() as u64) < self.shard.forward_until_ms.load(Relaxed);
         self.lease = self.shard.trunks.lease();
-        let Some(stalled) = self.stall.runs(now) else {
+        let Some(stalled) = self.stall.check(now) else {
             return now;
         };
         self.now = now;
         self.probing.schedule.resume(now);
-        let (datagrams, tun_packets) = self.clear_backlog(receive, Keep::after(stalled));
+        let (datagrams, tun_packets) = self.clear_backlog(receive, BacklogFilter::for_stall(stalled));
         self.shard.counters.count_stall();
         throttled!(
             warn,
@@ -102,12 +105,12 @@ impl Worker {
 
     /// Drains all input queues. Returns the number of dropped datagrams from LACs and of dropped packets from
     /// the core.
-    pub(super) fn clear_backlog(&mut self, receive: &mut ReceiveBatch, keep: Keep) -> (u64, u64) {
+    pub(super) fn clear_backlog(&mut self, receive: &mut ReceiveBatch, keep: BacklogFilter) -> (u64, u64) {
         self.flush();
         let dropped = |worker: &Self| worker.shard.counters.totals().dropped(DropReason::Backlog);
         let before = dropped(self);
         self.clearing = Some(keep);
-        self.ethernet.distrust_backlog();
+        self.ethernet.mark_backlog_stale();
         for socket in 0..self.shard.sockets.len() {
             let mut messages = 0;
             while messages < BACKLOG_LIMIT
@@ -117,7 +120,7 @@ impl Worker {
             }
         }
         for _ in 0..self.shard.mailbox.handed_over.len().div_ceil(BATCH) {
-            self.take_handed_over();
+            self.receive_cross_shard();
         }
         let datagrams = dropped(self) - before;
         let mut messages = 0;
@@ -127,12 +130,12 @@ impl Worker {
             messages += count as u64;
         }
         for _ in 0..self.shard.mailbox.passed.len() {
-            self.take_passed();
+            self.receive_forwarded();
         }
         self.clearing = None;
         let passed = dropped(self) - before - datagrams;
         let tun = self.shard.tun.as_ref();
-        let from_tun = tun.map_or(0, |tun| empty_tun(tun, self.send.read_room()));
+        let from_tun = tun.map_or(0, |tun| drain_tun(tun, self.send.read_buffer()));
         let ring = self.fast_ring.as_mut();
         let from_core = from_tun + ring.map_or(0, |ring| ring.read(self.now, RING_PACKETS, |_| {}) as u64);
         self.shard.counters.count_drops(DropReason::Backlog, from_core);
@@ -142,7 +145,7 @@ impl Worker {
 
 /// Discards packets until the TUN queue is empty or [`BACKLOG_LIMIT`] is reached. Returns their number,
 /// counting each segment of a GSO packet. `room` must be large enough for any packet.
-fn empty_tun(tun: &TunQueue, room: &mut [u8]) -> u64 {
+fn drain_tun(tun: &TunQueue, room: &mut [u8]) -> u64 {
     let mut gone = 0;
     for _ in 0..BACKLOG_LIMIT {
         let split = match tun.read(room) {
@@ -164,24 +167,24 @@ pub(super) mod tests {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicBool, AtomicU64};
 
-    use holdfast_dataplane::uplink::Policy;
+    use holdfast_dataplane::uplink::ShardPolicy;
     use holdfast_dataplane::{ShardCounters, TableUpdate};
     use holdfast_protocol::TunnelId;
     use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockType, send, socketpair};
 
     use super::*;
-    use crate::icmp_source::Accepted;
-    use crate::mailbox::{self, HandedOver, Outgoing, Remote};
+    use crate::icmp_source::AcceptedSources;
+    use crate::mailbox::{self, CrossShardDatagrams, MailboxSender, Outgoing};
     use crate::packet_loop::Shard;
-    use crate::packet_loop::from_core::tests::{large, worker_with_offload};
-    use crate::process::stall::STALL;
+    use crate::packet_loop::from_core::tests::{udp_gso_packet, worker_with_offload};
+    use crate::process::stall::STALL_THRESHOLD;
     use crate::socket::ShardSocket;
     use crate::tun::Offload;
-    use crate::{Pulses, SocketGroup, inbound};
+    use crate::{SocketGroup, ThreadProgressRegistry, inbound};
 
     /// Creates a single-shard worker with two L2TP sockets. A socket pair replaces the TUN queue, and its
     /// other end is returned last.
-    pub(in crate::packet_loop) fn worker() -> (Worker, Remote, OwnedFd) {
+    pub(in crate::packet_loop) fn worker() -> (Worker, MailboxSender, OwnedFd) {
         let any = "127.0.0.1:0".parse().expect("an address");
         let mut sockets: Vec<ShardSocket> = Vec::new();
         for _ in 0..2 {
@@ -197,7 +200,7 @@ pub(super) mod tests {
         .expect("a pair");
         let (mailbox, remote) = mailbox::open().expect("an eventfd");
         let shard = Shard {
-            policy: Policy {
+            policy: ShardPolicy {
                 shard: 0,
                 shards: 1,
                 own_address: [10, 255, 0, 1].into(),
@@ -215,16 +218,16 @@ pub(super) mod tests {
             stop: Arc::new(AtomicBool::new(false)),
             forward_until_ms: Arc::new(AtomicU64::new(u64::MAX)),
             knows_until_ms: Arc::new(AtomicU64::new(u64::MAX)),
-            accepted: Accepted::default(),
+            accepted: AcceptedSources::default(),
             trunks: Arc::default(),
             tap: Arc::default(),
-            pulse: Pulses::default().sign_on("shard-0", Duration::MAX, Duration::ZERO),
+            pulse: ThreadProgressRegistry::default().sign_on("shard-0", Duration::MAX, Duration::ZERO),
         };
         (Worker::new(shard), remote, core)
     }
 
     /// Puts `count` items into each socket, the TUN queue and each mailbox channel.
-    fn fill(worker: &Worker, remote: &Remote, core: &OwnedFd, count: usize) {
+    fn fill_queues(worker: &Worker, remote: &MailboxSender, core: &OwnedFd, count: usize) {
         let lac = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
         let from = lac.local_addr().expect("it is bound");
         for _ in 0..count {
@@ -232,7 +235,7 @@ pub(super) mod tests {
                 lac.send_to(b"old", socket.address).expect("loopback takes it");
             }
             send(core.as_raw_fd(), b"old", MsgFlags::empty()).expect("there is room");
-            let handed_over = HandedOver {
+            let handed_over = CrossShardDatagrams {
                 via: Default::default(),
                 from,
                 to: worker.shard.sockets[0].address,
@@ -243,7 +246,7 @@ pub(super) mod tests {
             remote.handed_over.try_send(handed_over).expect("there is room");
             remote
                 .passed
-                .try_send(crate::inter_node::bundle::Parcel::of(1, b"old"))
+                .try_send(crate::inter_node::bundle::PacketBundle::with_packet(1, b"old"))
                 .expect("there is room");
             let outgoing = Outgoing::Control {
                 tunnel: None,
@@ -261,10 +264,10 @@ pub(super) mod tests {
     fn after_a_stall_received_data_is_dropped_and_table_updates_are_applied() {
         const COUNT: usize = 7;
         let (mut worker, remote, core) = worker();
-        fill(&worker, &remote, &core, COUNT);
+        fill_queues(&worker, &remote, &core, COUNT);
         let mut receive = ReceiveBatch::new();
-        worker.stall = StallDetector::new(clock::since_boot().saturating_sub(STALL * 2));
-        worker.look_for_stall(&mut receive);
+        worker.stall = StallDetector::new(clock::since_boot().saturating_sub(STALL_THRESHOLD * 2));
+        worker.check_for_stall(&mut receive);
         let totals = worker.shard.counters.totals();
         assert_eq!((totals.stalls, totals.received), (1, 14));
         assert_eq!((totals.taken_over, totals.passed_in), (7, 7));
@@ -285,21 +288,21 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_large_packet_is_cleared_as_those_for_which_it_stands() {
+    fn discarded_gso_packet_is_counted_per_segment() {
         let (worker, core) = worker_with_offload();
-        let (header, packet) = large(1);
+        let (header, packet) = udp_gso_packet(1);
         for _ in 0..3 {
             let octets = [&header.encode()[..], &packet].concat();
             nix::unistd::write(&core, &octets).expect("there is room");
         }
         let tun = worker.shard.tun.as_ref().expect("it has one");
-        assert_eq!(empty_tun(tun, &mut [0; 2048]), 3 * 7);
+        assert_eq!(drain_tun(tun, &mut [0; 2048]), 3 * 7);
     }
 
     #[test]
-    fn the_clearing_ends_though_more_comes_in() {
+    fn backlog_clearing_is_bounded_under_continuous_input() {
         let endless = std::fs::File::open("/dev/zero").expect("every Linux has it");
         let endless = TunQueue::new(endless.into(), Offload::default());
-        assert_eq!(empty_tun(&endless, &mut [0; 64]), BACKLOG_LIMIT);
+        assert_eq!(drain_tun(&endless, &mut [0; 64]), BACKLOG_LIMIT);
     }
 }

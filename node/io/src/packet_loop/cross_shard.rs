@@ -12,15 +12,15 @@ use holdfast_dataplane::ipsec::Via;
 use super::Worker;
 use crate::MAX_DATAGRAM;
 use crate::batch::{BATCH, Segments};
-use crate::mailbox::HandedOver;
+use crate::mailbox::CrossShardDatagrams;
 
 /// Maximum bytes in one message to another shard. This is the size of the largest datagram, so batching does
 /// not increase the memory that a full mailbox uses.
-const LONGEST: usize = MAX_DATAGRAM;
+const MAX_MESSAGE_LEN: usize = MAX_DATAGRAM;
 
 /// The addresses and other metadata of a received UDP message.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Origin {
+pub(super) struct ReceiveMetadata {
     pub(super) from: SocketAddr,
     pub(super) to: SocketAddr,
     /// Size in bytes of each datagram except the last.
@@ -32,32 +32,32 @@ pub(super) struct Origin {
 }
 
 impl Worker {
-    /// Buffers a datagram of the current message for another shard, until [`Self::hand_over`] is called.
-    pub(super) fn keep_for(&mut self, shard: usize, origin: Origin, datagram: &[u8]) {
-        if self.leaving[shard].len() + datagram.len() > LONGEST {
-            self.hand_over_to(shard, origin);
+    /// Buffers a datagram of the current message for another shard, until [`Self::flush_cross_shard`] is called.
+    pub(super) fn buffer_for_shard(&mut self, shard: usize, origin: ReceiveMetadata, datagram: &[u8]) {
+        if self.leaving[shard].len() + datagram.len() > MAX_MESSAGE_LEN {
+            self.flush_cross_shard_to(shard, origin);
         }
         let leaving = &mut self.leaving[shard];
         if leaving.capacity() == 0 {
-            leaving.reserve_exact(LONGEST);
+            leaving.reserve_exact(MAX_MESSAGE_LEN);
         }
         leaving.extend_from_slice(datagram);
     }
 
     /// Sends the buffered datagrams of the current message to their shards.
-    pub(super) fn hand_over(&mut self, origin: Origin) {
+    pub(super) fn flush_cross_shard(&mut self, origin: ReceiveMetadata) {
         for shard in 0..self.leaving.len() {
             if !self.leaving[shard].is_empty() {
-                self.hand_over_to(shard, origin);
+                self.flush_cross_shard_to(shard, origin);
             }
         }
     }
 
-    fn hand_over_to(&mut self, shard: usize, origin: Origin) {
+    fn flush_cross_shard_to(&mut self, shard: usize, origin: ReceiveMetadata) {
         let octets = std::mem::take(&mut self.leaving[shard]);
         let datagrams = Segments::new(0..octets.len(), origin.segment).datagrams() as u64;
         let neighbour = &self.shard.shards[shard];
-        let message = HandedOver {
+        let message = CrossShardDatagrams {
             from: origin.from,
             to: origin.to,
             octets,
@@ -75,15 +75,15 @@ impl Worker {
         }
     }
 
-    pub(super) fn take_handed_over(&mut self) {
+    pub(super) fn receive_cross_shard(&mut self) {
         for _ in 0..BATCH {
             let Ok(mut message) = self.shard.mailbox.handed_over.try_recv() else {
                 return;
             };
-            self.take_updates();
+            self.apply_table_updates();
             let segments = message.segments();
             self.shard.counters.count_taken_over(segments.datagrams() as u64);
-            let origin = Origin {
+            let origin = ReceiveMetadata {
                 from: message.from,
                 to: message.to,
                 segment: message.segment,

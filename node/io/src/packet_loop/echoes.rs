@@ -1,7 +1,7 @@
 //! Answers LCP Echo-Requests, pings and Neighbour Solicitations in the packet thread, whichever node owns the session.
 
 use holdfast_dataplane::downlink::{self, HEADROOM};
-use holdfast_dataplane::ip::View;
+use holdfast_dataplane::ip::IpHeaderView;
 use holdfast_dataplane::{DropReason, icmp, ipv6_gateway, lcp_echo};
 
 use super::Worker;
@@ -52,7 +52,7 @@ impl Worker {
         let own = self.table.session(session).gateway();
         let packet = &mut self.free_slot()[HEADROOM..HEADROOM + request.len()];
         packet.copy_from_slice(request);
-        let view = View::parse(packet).expect("it was parsed when it was received");
+        let view = IpHeaderView::parse(packet).expect("it was parsed when it was received");
         let length = if view.source.is_ipv4() {
             icmp::answer_echo(packet, &view);
             Some(view.length)
@@ -60,7 +60,7 @@ impl Worker {
             ipv6_gateway::answer(packet, &view, own)
         };
         match length {
-            Some(length) => self.say(session, length),
+            Some(length) => self.send_reply(session, length),
             None => self.shard.counters.count_drop(DropReason::MalformedIp),
         }
     }
@@ -70,8 +70,9 @@ impl Worker {
     ///
     /// The destination may be link-local or not belong to the session. If the session is anchored on another
     /// node, such a reply is dropped, because that node could not find the session from the address.
-    pub(super) fn say(&mut self, session: u32, length: usize) {
-        let view = View::parse(&self.send.slot()[HEADROOM..HEADROOM + length]).expect("it was just written");
+    pub(super) fn send_reply(&mut self, session: u32, length: usize) {
+        let view =
+            IpHeaderView::parse(&self.send.slot()[HEADROOM..HEADROOM + length]).expect("it was just written");
         if self.tapping.is_on() {
             let packet = &self.send.slot()[HEADROOM..HEADROOM + length];
             self.tapping.note_answer(self.now, &self.table, session, packet);
@@ -93,7 +94,7 @@ mod tests {
     use crate::packet_loop::egress::tests::worker_with_sessions;
 
     #[test]
-    fn so_many_lcp_echoes_are_answered_in_a_second() {
+    fn lcp_echo_replies_are_rate_limited() {
         let (mut worker, [_, unsequenced]) = worker_with_sessions();
         worker.now = Duration::from_secs(7);
         for _ in 0..LCP_ECHOES_PER_SECOND + 3 {

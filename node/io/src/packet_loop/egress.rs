@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use holdfast_dataplane::downlink::{self, Downlink, HEADROOM};
+use holdfast_dataplane::downlink::{self, DownlinkAction, HEADROOM};
 use holdfast_dataplane::fragment::Fragments;
-use holdfast_dataplane::ip::View;
+use holdfast_dataplane::ip::IpHeaderView;
 use holdfast_dataplane::ipsec::{Payload, Protection, Via};
 use holdfast_dataplane::table::Tunnel;
 use holdfast_dataplane::{DropReason, SessionShared, header};
@@ -26,7 +26,7 @@ const OUTGOING_PER_ROUND: usize = 4 * BATCH;
 pub(super) const CONTROL_TOS: u8 = 48 << 2;
 /// TOS of all data messages of a sequenced or encrypted session, regardless of the inner DSCP
 /// (RFC 2983 §4.1). Packets with different DSCPs can be reordered, and the receiver drops late packets.
-pub(super) const NUMBERED_TOS: u8 = 0;
+pub(super) const SEQUENCED_TOS: u8 = 0;
 /// TOS of all datagrams inside IPsec, including control messages. They share an SA, and the receiver would
 /// drop a reordered packet as a replay (RFC 4301 §4.1).
 const IPSEC_TOS: u8 = 0;
@@ -39,7 +39,7 @@ impl Worker {
             };
             // The message's tunnel may be new, and its table entry determines whether the message needs
             // IPsec.
-            self.take_updates();
+            self.apply_table_updates();
             let result = match message {
                 Outgoing::Control {
                     tunnel,
@@ -62,7 +62,7 @@ impl Worker {
     }
 
     /// Sends the control plane messages that are still queued at shutdown.
-    pub(super) fn send_last(&mut self) {
+    pub(super) fn drain_outgoing(&mut self) {
         for _ in 0..OUTGOING_CAPACITY.div_ceil(OUTGOING_PER_ROUND) {
             self.send_outgoing();
         }
@@ -129,13 +129,13 @@ impl Worker {
         if !route.encapsulation.is_active() {
             return Err(DropReason::CircuitDown);
         }
-        if let Some(packet) = downlink::packet_of(frame)
+        if let Some(packet) = downlink::packet_in_frame(frame)
             && self.send_if_encrypted(route, packet)?
         {
             return Ok(());
         }
         let tos = if route.sequencing {
-            NUMBERED_TOS
+            SEQUENCED_TOS
         } else {
             CONTROL_TOS
         };
@@ -143,9 +143,9 @@ impl Worker {
         let destination = destination(&self.shard.sockets, route.local, egress, tos)?;
         let mut ns = None;
         if route.sequencing {
-            let number = downlink::number(&route.shared, self.shard.policy.shard);
+            let number = downlink::next_sequence_number(&route.shared, self.shard.policy.shard);
             let (Ok((_, ask)) | Err(ask)) = number;
-            self.ask_for_numbers(route.tunnel, route.session, &route.shared, ask);
+            self.request_sequence_numbers(route.tunnel, route.session, &route.shared, ask);
             ns = number.map_err(|_| DropReason::SequenceExhausted)?.0;
         }
         let slot = self.free_slot();
@@ -155,53 +155,53 @@ impl Worker {
         Ok(())
     }
 
-    /// Sends the packet in the free slot to a session, or to the node or the shard where the session is anchored. A node
-    /// that lacks the session's IPsec SA passes the packet to the owner too.
-    pub(super) fn deliver(&mut self, session: u32, view: View) {
+    /// Sends the packet in the free slot to a session, or to the node or the shard where the session is
+    /// anchored. A node that lacks the session's IPsec SA passes the packet to the owner too.
+    pub(super) fn deliver(&mut self, session: u32, view: IpHeaderView) {
         let entry = self.table.session(session);
         if downlink::is_anchored_elsewhere(&self.table, entry) || downlink::lacks_ipsec(&self.table, entry) {
-            return self.pass(session, view.length);
+            return self.forward_to_owner(session, view.length);
         }
         match downlink::anchor_shard(&self.table, entry, &self.shard.policy) {
-            Some(shard) => self.pass_to_shard(shard, self.table.tunnel_of(entry).id, view.length),
+            Some(shard) => self.forward_to_shard(shard, self.table.tunnel_of(entry).id, view.length),
             None => self.deliver_here(session, view),
         }
     }
 
     /// Sends the packet in the free slot to a session from this thread, as soon as the session's rate limit
     /// allows.
-    pub(super) fn deliver_here(&mut self, session: u32, view: View) {
+    pub(super) fn deliver_here(&mut self, session: u32, view: IpHeaderView) {
         if self.shape(session, &view) {
-            self.send_judged(session, view);
+            self.send_or_fragment(session, view);
         }
     }
 
     /// Checks the packet in the free slot against the session's MTU, and then sends, fragments or drops it.
-    pub(super) fn send_judged(&mut self, session: u32, view: View) {
+    pub(super) fn send_or_fragment(&mut self, session: u32, view: IpHeaderView) {
         let packet = &mut self.send.slot()[HEADROOM..HEADROOM + view.length];
-        match downlink::judge(self.table.session(session), &self.shard.policy, packet, view) {
-            Downlink::Send(view) => self.depart(session, HEADROOM, view.length, view.dscp_bits),
-            Downlink::Fragment { view, mtu } => self.fragment(session, view, mtu),
-            Downlink::TooBig { view, mtu } => {
+        match downlink::choose_action(self.table.session(session), &self.shard.policy, packet, view) {
+            DownlinkAction::Send(view) => self.transmit(session, HEADROOM, view.length, view.dscp_bits),
+            DownlinkAction::Fragment { view, mtu } => self.fragment(session, view, mtu),
+            DownlinkAction::TooBig { view, mtu } => {
                 self.shard.counters.count_drop(DropReason::TooBig);
-                self.tell_too_big(view, mtu);
+                self.send_icmp_too_big(view, mtu);
             }
-            Downlink::Drop(reason) => self.shard.counters.count_drop(reason),
+            DownlinkAction::Drop(reason) => self.shard.counters.count_drop(reason),
         }
     }
 
     /// Encapsulates the packet of `length` bytes at offset `at` in the free slot, and adds it to the send
     /// batch. See [`downlink::encapsulate`].
-    pub(super) fn depart(&mut self, index: u32, at: usize, length: usize, tos: u8) {
+    pub(super) fn transmit(&mut self, index: u32, at: usize, length: usize, tos: u8) {
         let session = self.table.session(index);
         if !self.table.is_active(session) {
             return self.count_drops_of(index, DropReason::CircuitDown, 1);
         }
         if session.encrypted {
-            return self.depart_encrypted(index, length);
+            return self.transmit_encrypted(index, length);
         }
         let tunnel = self.table.tunnel_of(session);
-        let tos = if session.sequencing { NUMBERED_TOS } else { tos };
+        let tos = if session.sequencing { SEQUENCED_TOS } else { tos };
         let destination = match self.destination_of(tunnel, tos) {
             Ok(destination) => destination,
             Err(reason) => return self.shard.counters.count_drop(reason),
@@ -220,16 +220,16 @@ impl Worker {
                 ask
             }
         };
-        self.ask_for_numbers(tunnel.id, session.id, &session.shared, ask);
+        self.request_sequence_numbers(tunnel.id, session.id, &session.shared, ask);
     }
 
-    fn fragment(&mut self, session: u32, view: View, mtu: u16) {
+    fn fragment(&mut self, session: u32, view: IpHeaderView, mtu: u16) {
         let mut scratch = std::mem::take(&mut self.scratch);
         scratch[..view.length].copy_from_slice(&self.send.slot()[HEADROOM..HEADROOM + view.length]);
         match Fragments::new(&scratch[..view.length], view.header, mtu) {
             Some(mut fragments) => {
                 while let Some(length) = fragments.next_into(&mut self.free_slot()[HEADROOM..]) {
-                    self.depart(session, HEADROOM, length, view.dscp_bits);
+                    self.transmit(session, HEADROOM, length, view.dscp_bits);
                 }
             }
             None => self.count_drops_of(session, DropReason::TooBig, 1),
@@ -237,7 +237,7 @@ impl Worker {
         self.scratch = scratch;
     }
 
-    pub(super) fn ask_for_numbers(
+    pub(super) fn request_sequence_numbers(
         &self,
         tunnel: TunnelId,
         session: SessionId,
@@ -267,7 +267,7 @@ impl Worker {
     }
 
     pub(super) fn flush(&mut self) {
-        self.flush_passed();
+        self.flush_forwarded();
         self.flush_trunks();
         self.discard_outdated();
         let flushed = self.send.flush(&self.shard.sockets);
@@ -332,28 +332,31 @@ pub(super) mod tests {
     use super::*;
     use crate::SocketGroup;
     use crate::batch::ReceiveBatch;
-    use crate::inter_node::bundle::Parcel;
-    use crate::inter_node::tests::Looped;
-    use crate::inter_node::{Passage, sockets};
-    use crate::mailbox::Remote;
-    use crate::packet_loop::anchored_sessions::Members;
+    use crate::inter_node::bundle::PacketBundle;
+    use crate::inter_node::tests::LoopbackCluster;
+    use crate::inter_node::{InterNodeTransport, sockets};
+    use crate::mailbox::MailboxSender;
+    use crate::packet_loop::anchored_sessions::InterNodeIo;
     use crate::packet_loop::backlog::tests::worker;
-    use crate::packet_loop::from_core::tests::{large, worker_with_offload};
+    use crate::packet_loop::from_core::tests::{udp_gso_packet, worker_with_offload};
     use crate::samples::entries::{peer, session, tunnel};
 
     /// Makes the worker a member of this cluster.
-    pub(in crate::packet_loop) fn join(worker: &mut Worker, cluster: &std::sync::Arc<Looped>) {
+    pub(in crate::packet_loop) fn join_cluster(
+        worker: &mut Worker,
+        cluster: &std::sync::Arc<LoopbackCluster>,
+    ) {
         let sockets = sockets::open(cluster.socket(), 1)
             .expect("the sockets open")
             .remove(0);
-        worker.members = Some(Members::new((cluster.clone(), sockets), &worker.shard.policy));
+        worker.members = Some(InterNodeIo::new((cluster.clone(), sockets), &worker.shard.policy));
     }
 
     /// Creates a worker with a sequenced session that is anchored on another node, and an unsequenced
     /// session. Also returns their indexes.
     pub(in crate::packet_loop) fn worker_with_sessions() -> (Worker, [u32; 2]) {
         let (mut worker, _, _) = worker();
-        join(&mut worker, &Looped::new());
+        join_cluster(&mut worker, &LoopbackCluster::new());
         worker.table.apply(TableUpdate::Tunnel(tunnel(4)));
         for (id, sequencing) in [(10, true), (11, false)] {
             let mut entry = session(4, id, [10, 0, 0, 1]);
@@ -386,7 +389,7 @@ pub(super) mod tests {
             worker.now = Duration::from_millis(ms);
             for _ in 0..packets {
                 worker.free_slot()[HEADROOM..][..packet.len()].copy_from_slice(&packet);
-                worker.deliver(sequenced, View::parse(&packet).expect("it is whole"));
+                worker.deliver(sequenced, IpHeaderView::parse(&packet).expect("it is whole"));
             }
             worker.flush();
             while worker.receive_from_members(&mut receive) > 0 {}
@@ -404,7 +407,7 @@ pub(super) mod tests {
 
     /// Receives `count` datagrams on the LAC's socket. Returns the TOS and the first L2TP header byte of
     /// each.
-    fn arrivals(lac: &ShardSocket, count: usize) -> Vec<(u8, u8)> {
+    fn receive_tos_and_flags(lac: &ShardSocket, count: usize) -> Vec<(u8, u8)> {
         let (mut batch, mut seen) = (ReceiveBatch::new(), Vec::new());
         while seen.len() < count {
             for at in 0..batch.receive(lac).expect("a socket") {
@@ -420,7 +423,7 @@ pub(super) mod tests {
     /// CS6 protects control traffic on a congested backhaul. A single TOS prevents reordering of sequenced
     /// messages.
     #[test]
-    fn what_keeps_links_alive_leaves_as_network_control_and_numbered_messages_all_alike() {
+    fn control_traffic_uses_cs6_and_sequenced_messages_use_one_tos() {
         let (mut worker, core) = worker_with_offload();
         let any = ["127.0.0.1:0".parse().expect("an address")];
         let group = SocketGroup::open(&any, 1).expect("a free port");
@@ -439,7 +442,7 @@ pub(super) mod tests {
         let echoed = worker.table.find_session(4, 11).expect("it exists");
         worker.answer_lcp_echo(echoed, &[9, 1, 0, 8, 0, 0, 0, 9]);
         worker.flush();
-        assert_eq!(arrivals(&lac, 2), [(0xc0, 0xc8), (0xc0, 0x01)]);
+        assert_eq!(receive_tos_and_flags(&lac, 2), [(0xc0, 0xc8), (0xc0, 0x01)]);
 
         let route = PppRoute {
             tunnel: tunnel.tunnel,
@@ -452,7 +455,7 @@ pub(super) mod tests {
         };
         assert_eq!(worker.send_ppp(&route, &[0xff, 3, 0xc0, 0x21, 9], None), Ok(()));
         for (last, tos) in [(3, 0xb8), (3, 0x20), (1, 0xb9)] {
-            let (_, mut packet) = large(last);
+            let (_, mut packet) = udp_gso_packet(last);
             packet[1] = tos;
             let octets = [&VnetHeader::default().encode()[..], &packet].concat();
             nix::unistd::write(&core, &octets).expect("there is room");
@@ -461,12 +464,15 @@ pub(super) mod tests {
         worker.flush();
         // The last packet belongs to an unsequenced session. Its DSCP is copied to the outer header, but its
         // ECN bits are not.
-        assert_eq!(arrivals(&lac, 4), [(0, 0x09), (0, 0x08), (0, 0x08), (0xb8, 0)]);
+        assert_eq!(
+            receive_tos_and_flags(&lac, 4),
+            [(0, 0x09), (0, 0x08), (0, 0x08), (0xb8, 0)]
+        );
     }
 
     /// A site's SCCRQ is queued right behind its tunnel, and its StopCCN can be overtaken by the tunnel's removal.
     #[test]
-    fn no_message_of_a_tunnel_with_ipsec_leaves_before_or_after_its_entry() {
+    fn ipsec_tunnel_sends_no_clear_text_while_being_added_or_removed() {
         let (mut worker, remote, _core) = worker();
         let mut entry = tunnel(4);
         (entry.peer, entry.local) = (worker.shard.sockets[0].address, None);
@@ -489,7 +495,7 @@ pub(super) mod tests {
 
     /// Injects four packets: one from another node, one from the core, and a data packet and an LCP echo from
     /// the LAC.
-    fn one_of_each(worker: &mut Worker, remote: &Remote, core: &OwnedFd) {
+    fn inject_packet_from_each_source(worker: &mut Worker, remote: &MailboxSender, core: &OwnedFd) {
         let packet = |from, to| {
             let mut packet = Vec::new();
             PacketBuilder::ipv4(from, to, 64)
@@ -500,12 +506,12 @@ pub(super) mod tests {
         };
         let down = packet([192, 0, 2, 9], [10, 0, 0, 1]);
         let up = packet([10, 0, 0, 1], [192, 0, 2, 9]);
-        worker.look_for_stall(&mut ReceiveBatch::new());
+        worker.check_for_stall(&mut ReceiveBatch::new());
         remote
             .passed
-            .try_send(Parcel::of(4, &down))
+            .try_send(PacketBundle::with_packet(4, &down))
             .expect("there is room");
-        worker.take_passed();
+        worker.receive_forwarded();
         nix::unistd::write(core, &down).expect("there is room");
         worker.read_tun();
         let (from, to) = (peer(), worker.shard.sockets[0].address);
@@ -518,7 +524,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn past_the_isolation_limit_nothing_is_forwarded_and_later_again() {
+    fn forwarding_stops_at_the_isolation_limit_and_can_resume() {
         let (mut worker, remote, core) = worker();
         worker.table.apply(TableUpdate::Tunnel(tunnel(4)));
         worker
@@ -533,7 +539,7 @@ pub(super) mod tests {
             (u64::MAX, (2, 4, 2, 8)),
         ] {
             worker.shard.forward_until_ms.store(until_ms, Relaxed);
-            one_of_each(&mut worker, &remote, &core);
+            inject_packet_from_each_source(&mut worker, &remote, &core);
             let totals = worker.shard.counters.totals();
             let dropped = totals.dropped(DropReason::Isolated);
             let counted = (totals.uplink, totals.downlink, totals.lcp_echoes, dropped);

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use holdfast_dataplane::ethernet::frame::{self, Received, Tag};
+use holdfast_dataplane::ethernet::frame::{self, ReceivedFrame, Tag};
 use holdfast_dataplane::rate::Direction;
 use holdfast_dataplane::sequence::ETHERNET_BLOCK;
 use holdfast_dataplane::{DropReason, path_mtu};
@@ -25,7 +25,7 @@ const BACKLOG_FRAMES: usize = 16_384;
 #[derive(Default)]
 pub(super) struct Ethernet {
     trunks: Arc<Vec<Trunk>>,
-    queues: Vec<Queue>,
+    queues: Vec<TrunkQueue>,
     reader: Option<Box<Reader>>,
     /// Number of detach events (`Trunks::detaches`) that this thread has applied.
     detaches: u64,
@@ -35,7 +35,7 @@ pub(super) struct Ethernet {
 }
 
 /// A packet thread's state for one trunk.
-struct Queue {
+struct TrunkQueue {
     writer: Writer,
     /// The attachment count (`Circuits::attached`) when the socket was last drained. A frame that arrived
     /// before its pseudowire was attached may already have been forwarded by the former owner.
@@ -46,7 +46,7 @@ struct Queue {
 
 impl Ethernet {
     /// Marks all frames in the trunk sockets as stale after a stall, so that they are not forwarded.
-    pub(super) fn distrust_backlog(&mut self) {
+    pub(super) fn mark_backlog_stale(&mut self) {
         self.queues.iter_mut().for_each(|queue| queue.fresh_for = 0);
     }
 }
@@ -54,7 +54,7 @@ impl Ethernet {
 impl Worker {
     /// Applies a change to the set of trunks. Their descriptors come after the first `fixed` entries of the
     /// poller.
-    pub(super) fn follow_trunks(&mut self, poller: &mut Poller, fixed: usize) {
+    pub(super) fn sync_trunks(&mut self, poller: &mut Poller, fixed: usize) {
         let Some(trunks) = self.shard.trunks.changed(&self.ethernet.trunks) else {
             return;
         };
@@ -62,7 +62,7 @@ impl Worker {
         poller.truncate(fixed);
         let queue = |trunk: &Trunk| {
             poller.add(&trunk.socket(self.shard.policy.shard));
-            Queue {
+            TrunkQueue {
                 writer: Writer::new(),
                 fresh_for: 0,
                 dropped: None,
@@ -73,7 +73,8 @@ impl Worker {
         self.ethernet.trunks = trunks;
     }
 
-    /// Handles one batch from each trunk for which `is_ready` holds, and the whole backlog after a pseudowire was attached.
+    /// Handles one batch from each trunk for which `is_ready` holds, and the whole backlog after a pseudowire
+    /// was attached.
     pub(super) fn read_trunks(&mut self, is_ready: impl Fn(usize) -> bool) {
         for trunk in 0..self.ethernet.queues.len() {
             let attached = self.table.circuits().attached();
@@ -87,7 +88,7 @@ impl Worker {
     }
 
     /// Called just before the table attaches or detaches a pseudowire.
-    pub(super) fn note_attached(&mut self, ids: SessionIds, is_attached: bool) {
+    pub(super) fn on_attachment_change(&mut self, ids: SessionIds, is_attached: bool) {
         if !is_attached {
             self.ethernet.detaches += 1;
             // The next owner may be attached already, and would send queued frames back to the peer.
@@ -106,9 +107,9 @@ impl Worker {
     }
 
     /// Handles an Ethernet frame from the peer of the session at this index.
-    pub(super) fn take_frame(&mut self, index: u32, frame: &[u8]) {
+    pub(super) fn handle_peer_frame(&mut self, index: u32, frame: &[u8]) {
         if !self.table.is_anchor(self.table.session(index)) {
-            return self.pass_frame(index, frame);
+            return self.forward_ethernet_to_owner(index, frame);
         }
         if let Err(reason) = self.write_frame(index, frame) {
             self.count_drops_of(index, reason, 1);
@@ -193,11 +194,11 @@ impl Worker {
         if let Ok(count @ 1..) = received {
             // Nothing else may be sent while the sockets fragment.
             self.flush();
-            self.judge_too_big();
+            self.retry_oversized_datagrams();
             self.flush();
             (self.now, self.lease) = (clock::since_boot(), self.shard.trunks.lease());
-            self.take_updates();
-            (0..count).for_each(|at| self.take_from_trunk(trunk, &mut reader, at));
+            self.apply_table_updates();
+            (0..count).for_each(|at| self.handle_trunk_frame(trunk, &mut reader, at));
             self.end_fragmenting();
             let total = reader.dropped(count - 1);
             let before = self.ethernet.queues[trunk]
@@ -220,7 +221,7 @@ impl Worker {
         !matches!(received, Ok(0))
     }
 
-    fn take_from_trunk(&mut self, trunk: usize, reader: &mut Reader, at: usize) {
+    fn handle_trunk_frame(&mut self, trunk: usize, reader: &mut Reader, at: usize) {
         let (tag, circuits) = (reader.tag(at), self.table.circuits());
         let (fresh_for, trunk) = (
             self.ethernet.queues[trunk].fresh_for,
@@ -256,7 +257,7 @@ impl Worker {
     fn send_to_peer(
         &mut self,
         index: u32,
-        received: &Received<'_>,
+        received: &ReceivedFrame<'_>,
         number: usize,
         tag: Option<Tag>,
     ) -> Result<(), DropReason> {
@@ -293,7 +294,7 @@ impl Worker {
         let sequence = wire
             .send
             .sequencing
-            .then(|| self.draw_number(index))
+            .then(|| self.next_sequence_number(index))
             .transpose()?;
         wire.send.write(
             wire.transport,
@@ -313,14 +314,14 @@ impl Worker {
         Ok(())
     }
 
-    fn draw_number(&mut self, index: u32) -> Result<u32, DropReason> {
+    fn next_sequence_number(&mut self, index: u32) -> Result<u32, DropReason> {
         let (tunnel, session, circuit) = self.table.circuit_mut(index).ok_or(DropReason::NotOpen)?;
         let drawn = session.shared.sequence.draw_from(ETHERNET_BLOCK);
         if drawn.ns.is_none() && circuit.asks_again(self.now) {
             session.shared.sequence.ask_again();
         }
         let (tunnel, session) = (tunnel.id, self.table.session(index));
-        self.ask_for_numbers(tunnel, session.id, &session.shared, drawn.ask);
+        self.request_sequence_numbers(tunnel, session.id, &session.shared, drawn.ask);
         drawn.ns.ok_or(DropReason::SequenceExhausted)
     }
 

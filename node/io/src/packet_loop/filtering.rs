@@ -4,7 +4,7 @@
 use holdfast_dataplane::DropReason;
 use holdfast_dataplane::downlink::HEADROOM;
 use holdfast_dataplane::filter::{Direction, MAX_ANSWER};
-use holdfast_dataplane::ip::View;
+use holdfast_dataplane::ip::IpHeaderView;
 
 use super::Worker;
 
@@ -16,11 +16,11 @@ const ANSWERS_PER_SECOND: u32 = 10_000;
 impl Worker {
     /// Returns whether the session's filters permit an upstream packet. A denied packet is counted and
     /// answered.
-    pub(super) fn lets_leave(&mut self, session: u32, packet: &[u8]) -> bool {
+    pub(super) fn apply_upstream_filters(&mut self, session: u32, packet: &[u8]) -> bool {
         let Some(filters) = self.table.filters(session) else {
             return true;
         };
-        let Ok(view) = View::parse(packet) else {
+        let Ok(view) = IpHeaderView::parse(packet) else {
             return true;
         };
         let Err(denied) = filters.judge(Direction::In, &view, packet, 1) else {
@@ -31,11 +31,11 @@ impl Worker {
             return false;
         }
         self.count_drops_of(session, DropReason::Filter, 1);
-        let own = self.errors.own_in_session(self.now, view.source);
+        let own = self.errors.source_for_subscriber(self.now, view.source);
         let mut answer = [0; MAX_ANSWER];
         if let Some(length) = denied.answer(&view, packet, own, &mut answer) {
             self.free_slot()[HEADROOM..HEADROOM + length].copy_from_slice(&answer[..length]);
-            let view = View::parse(&answer[..length]).expect("it was just written");
+            let view = IpHeaderView::parse(&answer[..length]).expect("it was just written");
             self.deliver(session, view);
         }
         false
@@ -48,10 +48,10 @@ mod tests {
     use std::sync::Arc;
 
     use holdfast_dataplane::TableUpdate;
-    use holdfast_dataplane::filter::{Answer, FilterSet};
+    use holdfast_dataplane::filter::{DenyReply, FilterSet};
 
     use super::*;
-    use crate::packet_loop::from_core::tests::{large, worker_with_offload};
+    use crate::packet_loop::from_core::tests::{udp_gso_packet, worker_with_offload};
     use crate::samples::entries::{session, tunnel};
     use crate::samples::filters::{filter, udp};
 
@@ -59,7 +59,7 @@ mod tests {
 
     /// Creates a worker whose session 11 may only send UDP to 192.0.2.53. Also returns the LAC's socket and
     /// the other end of the TUN queue.
-    fn garden() -> (Worker, UdpSocket, std::os::fd::OwnedFd) {
+    fn worker_with_filter() -> (Worker, UdpSocket, std::os::fd::OwnedFd) {
         let (mut worker, core) = worker_with_offload();
         let lac = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
         lac.set_nonblocking(true).expect("a flag");
@@ -67,7 +67,7 @@ mod tests {
         (tunnel.peer, tunnel.local) = (lac.local_addr().expect("it is bound"), None);
         worker.table.apply(TableUpdate::Tunnel(tunnel));
         let rules = ["permit both udp from any to 192.0.2.53 53"];
-        let set = FilterSet::Filters(vec![filter(&rules, Answer::Prohibited)]);
+        let set = FilterSet::Filters(vec![filter(&rules, DenyReply::Prohibited)]);
         worker.table.apply(TableUpdate::Filters(7, Arc::new(set)));
         let mut entry = session(4, 11, SUBSCRIBER);
         entry.filters = 7;
@@ -90,8 +90,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_denied_is_answered_and_what_is_permitted_leaves() {
-        let (mut worker, lac, _core) = garden();
+    fn denied_packet_is_answered_and_permitted_packet_is_forwarded() {
+        let (mut worker, lac, _core) = worker_with_filter();
         send(&mut worker, &lac, &udp(SUBSCRIBER, [192, 0, 2, 53], 53));
         let totals = worker.shard.counters.totals();
         assert_eq!((totals.uplink, totals.dropped(DropReason::Filter)), (1, 0));
@@ -107,8 +107,8 @@ mod tests {
     }
 
     #[test]
-    fn answers_have_an_end() {
-        let (mut worker, lac, _core) = garden();
+    fn replies_to_denied_packets_are_rate_limited() {
+        let (mut worker, lac, _core) = worker_with_filter();
         let denied = udp(SUBSCRIBER, [192, 0, 2, 54], 53);
         for _ in 0..ANSWERS_PER_SECOND + 5 {
             send(&mut worker, &lac, &denied);
@@ -120,9 +120,9 @@ mod tests {
     }
 
     #[test]
-    fn every_packet_of_a_large_one_for_the_subscriber_is_denied() {
-        let (mut worker, lac, core) = garden();
-        let (header, packet) = large(1);
+    fn denied_downstream_gso_packet_is_counted_per_segment() {
+        let (mut worker, lac, core) = worker_with_filter();
+        let (header, packet) = udp_gso_packet(1);
         nix::unistd::write(&core, &[&header.encode()[..], &packet].concat()).expect("there is room");
         worker.read_tun();
         worker.flush();

@@ -6,10 +6,10 @@
 //! goes to another node is first moved to a slot and then handled individually.
 
 use holdfast_dataplane::DropReason;
-use holdfast_dataplane::downlink::{self, DATA_LEAD, HEADROOM};
-use holdfast_dataplane::ip::View;
+use holdfast_dataplane::downlink::{self, HEADROOM, V2_DATA_HEADERS_LEN};
+use holdfast_dataplane::ip::IpHeaderView;
 use holdfast_dataplane::offload::split::finish_checksum;
-use holdfast_dataplane::offload::vnet::{Kind, VNET_HEADER};
+use holdfast_dataplane::offload::vnet::{GsoType, VNET_HEADER};
 use holdfast_dataplane::offload::{Split, VnetHeader};
 use nix::errno::Errno;
 
@@ -23,25 +23,25 @@ const LOG_TARGET: &str = "holdfast::io::shard::from_core";
 const READS_PER_ROUND: usize = 2 * BATCH;
 /// Reading stops for the iteration after this many bytes. This is about 200 us of work, and less than a
 /// socket buffer holds.
-const OCTETS_PER_ROUND: usize = 256 * 1024;
+const BYTES_PER_ROUND: usize = 256 * 1024;
 
 /// Maximum packets to take from the ring per loop iteration.
 const RING_PACKETS_PER_ROUND: usize = 4 * BATCH;
 
 // The L2TP and PPP headers overwrite the virtio-net header in place, so both must have the same length.
-const _: () = assert!(VNET_HEADER == DATA_LEAD);
+const _: () = assert!(VNET_HEADER == V2_DATA_HEADERS_LEN);
 
 impl Worker {
     pub(super) fn read_tun(&mut self) {
         let mut octets = 0;
         for _ in 0..READS_PER_ROUND {
-            if !self.send.has_room_to_read() {
+            if !self.send.can_read_packet() {
                 self.flush();
             }
             let Some(tun) = &self.shard.tun else { return };
-            match tun.read(self.send.read_room()) {
+            match tun.read(self.send.read_buffer()) {
                 Ok((header, length)) => {
-                    self.take_packet(&header, length);
+                    self.handle_downstream_packet(&header, length);
                     octets += length;
                     if std::mem::take(&mut self.slept) {
                         self.flush();
@@ -54,7 +54,7 @@ impl Worker {
                     return;
                 }
             }
-            if octets >= OCTETS_PER_ROUND {
+            if octets >= BYTES_PER_ROUND {
                 return;
             }
         }
@@ -66,21 +66,21 @@ impl Worker {
             return;
         };
         ring.read(self.now, RING_PACKETS_PER_ROUND, |packet| {
-            if !self.send.has_room_to_read() {
+            if !self.send.can_read_packet() {
                 self.flush();
             }
-            self.send.read_room()[VNET_HEADER..][..packet.len()].copy_from_slice(packet);
-            self.take_packet(&VnetHeader::default(), packet.len());
+            self.send.read_buffer()[VNET_HEADER..][..packet.len()].copy_from_slice(packet);
+            self.handle_downstream_packet(&VnetHeader::default(), packet.len());
         });
         self.fast_ring = Some(ring);
     }
 
     /// Routes, filters and forwards the packet that was just read.
-    fn take_packet(&mut self, header: &VnetHeader, length: usize) {
-        let packet = &mut self.send.read_room()[VNET_HEADER..VNET_HEADER + length];
+    fn handle_downstream_packet(&mut self, header: &VnetHeader, length: usize) {
+        let packet = &mut self.send.read_buffer()[VNET_HEADER..VNET_HEADER + length];
         let split = match header.kind {
-            Kind::Whole if length > MAX_DATAGRAM => Err(DropReason::MalformedIp),
-            Kind::Whole => Ok(None),
+            GsoType::Whole if length > MAX_DATAGRAM => Err(DropReason::MalformedIp),
+            GsoType::Whole => Ok(None),
             _ => Split::new(header, packet)
                 .and_then(|split| {
                     (split.largest() <= MAX_DATAGRAM)
@@ -102,7 +102,7 @@ impl Worker {
                     self.tapping
                         .note_downlink(self.now, (table, session), (header, split.as_ref()), packet);
                 }
-                downlink::pass_filters(table, session, &view, packet, packets).inspect_err(|reason| {
+                downlink::apply_filters(table, session, &view, packet, packets).inspect_err(|reason| {
                     let shared = &table.session(session).shared;
                     shared.count_drops(self.shard.policy.shard, *reason, packets as u32);
                 })?;
@@ -112,20 +112,20 @@ impl Worker {
             Err(DropReason::Isolated)
         };
         match (routed, split) {
-            (Ok((session, view)), None) => self.take_whole(header, session, view),
-            (Ok((session, view)), Some(split)) => self.take_large(&split, session, view),
+            (Ok((session, view)), None) => self.forward_single_packet(header, session, view),
+            (Ok((session, view)), Some(split)) => self.forward_gso_packet(&split, session, view),
             (Err(reason), _) => {
                 self.shard.counters.count_drops(reason, packets as u64);
                 if reason == DropReason::NoRoute {
-                    self.tell_unreachable(length);
+                    self.send_icmp_unreachable(length);
                 }
             }
         }
     }
 
-    fn leaves_as_it_is(&self, session: u32, length: usize) -> bool {
+    fn can_send_directly(&self, session: u32, length: usize) -> bool {
         let session = self.table.session(session);
-        downlink::is_plain(session, length)
+        downlink::can_send_unchanged(session, length)
             && self.table.is_active(session)
             && !downlink::lacks_ipsec(&self.table, session)
     }
@@ -133,21 +133,21 @@ impl Worker {
     /// Returns whether the session's headers fit in front of a packet in the read buffer. An L2TPv3 cookie
     /// can be too long.
     fn fits_in_place(&self, session: u32) -> bool {
-        self.table.encapsulation(self.table.session(session)).lead(false) <= DATA_LEAD
+        self.table.encapsulation(self.table.session(session)).lead(false) <= V2_DATA_HEADERS_LEN
     }
 
-    fn take_whole(&mut self, header: &VnetHeader, session: u32, view: View) {
+    fn forward_single_packet(&mut self, header: &VnetHeader, session: u32, view: IpHeaderView) {
         let octets = VNET_HEADER..VNET_HEADER + view.length;
-        if let Err(reason) = finish_checksum(header, &mut self.send.read_room()[octets.clone()]) {
+        if let Err(reason) = finish_checksum(header, &mut self.send.read_buffer()[octets.clone()]) {
             return self.shard.counters.count_drop(reason);
         }
-        if self.leaves_as_it_is(session, view.length)
+        if self.can_send_directly(session, view.length)
             && self.fits_in_place(session)
-            && self.passes(session, view.length, view.length)
+            && self.try_bypass_queue(session, view.length, view.length)
         {
-            let packet = &mut self.send.read_room()[octets];
+            let packet = &mut self.send.read_buffer()[octets];
             downlink::clamp_mss(self.table.session(session), packet, &view);
-            self.depart(session, DATA_LEAD, view.length, view.dscp_bits);
+            self.transmit(session, V2_DATA_HEADERS_LEN, view.length, view.dscp_bits);
         } else {
             self.send.move_to_slot(view.length);
             self.deliver(session, view);
@@ -156,19 +156,19 @@ impl Worker {
 
     /// Forwards a GSO packet. It is checked only once, because all segments have the same session and, except
     /// for the last, the same size.
-    fn take_large(&mut self, split: &Split, session: u32, view: View) {
+    fn forward_gso_packet(&mut self, split: &Split, session: u32, view: IpHeaderView) {
         let at = self.send.hold(view.length);
-        if self.leaves_as_it_is(session, split.largest())
-            && self.passes(session, split.octets(), split.largest())
+        if self.can_send_directly(session, split.largest())
+            && self.try_bypass_queue(session, split.octets(), split.largest())
         {
-            self.depart_parts(split, session, &view, at);
+            self.transmit_segments(split, session, &view, at);
         } else {
-            self.deliver_parts(split, session, at);
+            self.deliver_segments(split, session, at);
         }
         self.send.release();
     }
 
-    fn depart_parts(&mut self, split: &Split, session: u32, view: &View, at: usize) {
+    fn transmit_segments(&mut self, split: &Split, session: u32, view: &IpHeaderView, at: usize) {
         let entry = self.table.session(session);
         let tunnel = self.table.tunnel_of(entry);
         let destination = self.destination_of(tunnel, view.dscp_bits);
@@ -177,23 +177,23 @@ impl Worker {
             Err(reason) => return self.shard.counters.count_drops(reason, split.packets() as u64),
         };
         let mut buffer = [0; HEADROOM];
-        let lead = downlink::lead(&self.table, entry, view.source.is_ipv4(), &mut buffer);
+        let lead = downlink::build_headers(&self.table, entry, view.source.is_ipv4(), &mut buffer);
         for number in 0..split.packets() {
-            if !self.send.has_room_for(split) {
+            if !self.send.can_push_segment(split) {
                 self.flush();
             }
-            let length = self.send.push_part(&destination, lead, split, number, at);
+            let length = self.send.push_segment(&destination, lead, split, number, at);
             let shared = &self.table.session(session).shared;
             shared.count_sent(self.shard.policy.shard, length);
             self.shard.counters.count_downlink();
         }
     }
 
-    fn deliver_parts(&mut self, split: &Split, session: u32, at: usize) {
+    fn deliver_segments(&mut self, split: &Split, session: u32, at: usize) {
         for number in 0..split.packets() {
             self.free_slot();
-            let length = self.send.copy_part(split, number, at);
-            match View::parse(&self.send.slot()[HEADROOM..HEADROOM + length]) {
+            let length = self.send.copy_segment(split, number, at);
+            match IpHeaderView::parse(&self.send.slot()[HEADROOM..HEADROOM + length]) {
                 Ok(view) => self.deliver(session, view),
                 Err(reason) => self.shard.counters.count_drop(reason),
             }
@@ -246,14 +246,14 @@ pub(super) mod tests {
     }
 
     /// Builds a UDP GSO packet with seven segments for 10.0.0.`last`.
-    pub(in crate::packet_loop) fn large(last: u8) -> (VnetHeader, Vec<u8>) {
+    pub(in crate::packet_loop) fn udp_gso_packet(last: u8) -> (VnetHeader, Vec<u8>) {
         let mut packet = Vec::new();
         PacketBuilder::ipv4([192, 0, 2, 9], [10, 0, 0, last], 64)
             .udp(53, 53)
             .write(&mut packet, &[7; 650])
             .expect("a vector takes it");
         let header = VnetHeader {
-            kind: Kind::Udp,
+            kind: GsoType::Udp,
             needs_checksum: true,
             segment: 100,
             checksum_start: 20,
@@ -264,7 +264,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn every_packet_of_a_large_one_is_counted_whatever_becomes_of_it() {
+    fn gso_packet_is_counted_per_segment_when_sent_or_dropped() {
         let (mut worker, core) = worker_with_offload();
         let read = |worker: &mut Worker, header: VnetHeader, packet: &[u8]| {
             let octets = [&header.encode(), packet].concat();
@@ -272,7 +272,7 @@ pub(super) mod tests {
             worker.read_tun();
             worker.shard.counters.totals()
         };
-        let (header, packet) = large(1);
+        let (header, packet) = udp_gso_packet(1);
         assert_eq!(read(&mut worker, header, &packet).downlink, 7);
         let sent = worker
             .table
@@ -280,9 +280,9 @@ pub(super) mod tests {
         let sent = sent.shared.totals();
         assert_eq!((sent.sent_packets, sent.sent_octets), (7, 7 * 28 + 650));
 
-        let without_route = read(&mut worker, header, &large(9).1);
+        let without_route = read(&mut worker, header, &udp_gso_packet(9).1);
         assert_eq!(without_route.dropped(DropReason::NoRoute), 7);
-        let closed = read(&mut worker, header, &large(2).1);
+        let closed = read(&mut worker, header, &udp_gso_packet(2).1);
         assert_eq!(closed.dropped(DropReason::NotOpen), 7);
         worker.forwards = false;
         let isolated = read(&mut worker, header, &packet);
@@ -293,7 +293,7 @@ pub(super) mod tests {
         let no_size = VnetHeader { segment: 0, ..header };
         read(&mut worker, no_size, &packet);
         let outside = VnetHeader {
-            kind: Kind::Whole,
+            kind: GsoType::Whole,
             checksum_start: 5000,
             ..header
         };
@@ -302,7 +302,7 @@ pub(super) mod tests {
             segment: 60_000,
             ..header
         };
-        let (_, mut jumbo) = large(1);
+        let (_, mut jumbo) = udp_gso_packet(1);
         jumbo.resize(20_000, 0);
         jumbo[2..4].copy_from_slice(&20_000u16.to_be_bytes());
         read(&mut worker, too_large, &jumbo);
@@ -316,7 +316,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn whoever_traces_a_subscriber_sees_his_packets_as_they_leave() {
+    fn packet_trace_shows_each_downstream_gso_segment() {
         let (mut worker, core) = worker_with_offload();
         let tap = Arc::clone(&worker.shard.tap);
         let mut copies = tap.copies().expect("once");
@@ -324,7 +324,7 @@ pub(super) mod tests {
         let session = |id| (tunnel, SessionId::new(id).expect("not 0"));
         let read = |worker: &mut Worker| {
             for last in [1, 2] {
-                let (header, packet) = large(last);
+                let (header, packet) = udp_gso_packet(last);
                 let octets = [&header.encode(), &packet[..]].concat();
                 nix::unistd::write(&core, &octets).expect("there is room");
             }
@@ -349,7 +349,7 @@ pub(super) mod tests {
 
     /// Each GSO burst has a single TOS. Grouping packets into bursts must not reorder sequenced packets.
     #[test]
-    fn numbered_packets_of_different_tos_leave_in_their_order() {
+    fn sequenced_packets_with_different_tos_stay_in_order() {
         let (mut worker, core) = worker_with_offload();
         let lac = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
         lac.set_read_timeout(Some(Duration::from_secs(5)))
@@ -364,7 +364,7 @@ pub(super) mod tests {
 
         let tos = [0, 0, 0xb8, 0, 0xb8, 0xb8, 0, 0];
         for (number, tos) in tos.iter().enumerate() {
-            let (_, mut packet) = large(3);
+            let (_, mut packet) = udp_gso_packet(3);
             packet[1] = *tos;
             packet[28] = number as u8;
             let octets = [&VnetHeader::default().encode()[..], &packet].concat();
@@ -407,9 +407,9 @@ pub(super) mod tests {
 
     /// The kernel spreads the flows of one session over all TUN queues.
     #[test]
-    fn numbers_leave_in_their_order_whichever_shard_reads_the_packets() {
+    fn sequenced_packets_stay_in_order_across_shards() {
         let ([mut first, mut second], cores, lac) = two_shards();
-        let octets = [&VnetHeader::default().encode()[..], &large(3).1].concat();
+        let octets = [&VnetHeader::default().encode()[..], &udp_gso_packet(3).1].concat();
         for (core, count) in cores.iter().zip([6, 2]) {
             for _ in 0..count {
                 nix::unistd::write(core, &octets).expect("there is room");
@@ -419,7 +419,7 @@ pub(super) mod tests {
         first.read_tun();
         second.read_tun();
         second.flush();
-        first.take_passed();
+        first.receive_forwarded();
         first.flush();
         let mut buffer = [0; 1500];
         for number in 0..8 {
@@ -432,12 +432,12 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_round_ends_though_more_comes_in() {
+    fn tun_reads_per_iteration_are_bounded() {
         let (mut worker, _core) = worker_with_offload();
         let endless = std::fs::File::open("/dev/zero").expect("every Linux has it");
         worker.shard.tun = Some(TunQueue::new(endless.into(), Offload::default()));
         worker.read_tun();
         let dropped = worker.shard.counters.totals().dropped(DropReason::MalformedIp);
-        assert_eq!(dropped, OCTETS_PER_ROUND.div_ceil(65_535) as u64);
+        assert_eq!(dropped, BYTES_PER_ROUND.div_ceil(65_535) as u64);
     }
 }

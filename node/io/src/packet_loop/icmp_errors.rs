@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use holdfast_dataplane::downlink::HEADROOM;
 use holdfast_dataplane::icmp::{self, Error, MAX_ERROR};
-use holdfast_dataplane::ip::View;
+use holdfast_dataplane::ip::IpHeaderView;
 use holdfast_dataplane::offload::vnet::VNET_HEADER;
 
 use super::Worker;
-use crate::event_limiter::Allowance;
-use crate::icmp_source::{self, Accepted};
+use crate::event_limiter::PerSecondLimiter;
+use crate::icmp_source::{self, AcceptedSources};
 
 /// Maximum ICMP errors of one kind that a shard sends per second. The excess is counted as
 /// `shard_icmp_errors_withheld_total`. Each kind has its own limit, so that the constant scans of the pool
@@ -23,34 +23,34 @@ use crate::icmp_source::{self, Accepted};
 const PER_SECOND: u32 = 1000;
 
 /// A shard's source addresses, rate limits and buffer for ICMP errors.
-pub(super) struct Errors {
-    accepted: Accepted,
+pub(super) struct IcmpErrors {
+    accepted: AcceptedSources,
     /// The node's IPv4 address in all sessions, which is also the TUN device's address.
     own: Ipv4Addr,
     /// Cache of the IPv6 source address that the kernel selected, with the second of the lookup.
     own6: Option<(u64, Option<IpAddr>)>,
-    too_big: Allowance,
-    unreachable: Allowance,
-    foreign_source: Allowance,
+    too_big: PerSecondLimiter,
+    unreachable: PerSecondLimiter,
+    foreign_source: PerSecondLimiter,
     out: Box<[u8; MAX_ERROR]>,
 }
 
-impl Errors {
-    pub(super) fn new(accepted: Accepted, own: Ipv4Addr) -> Self {
+impl IcmpErrors {
+    pub(super) fn new(accepted: AcceptedSources, own: Ipv4Addr) -> Self {
         Self {
             accepted,
             own,
             own6: None,
-            too_big: Allowance::default(),
-            unreachable: Allowance::default(),
-            foreign_source: Allowance::default(),
+            too_big: PerSecondLimiter::default(),
+            unreachable: PerSecondLimiter::default(),
+            foreign_source: PerSecondLimiter::default(),
             out: Box::new([0; MAX_ERROR]),
         }
     }
 
     /// Returns the source address for ICMP errors to a subscriber. The IPv6 address is never link-local,
     /// because the recipient may be a host behind the CPE.
-    pub(super) fn own_in_session(&mut self, now: Duration, to: IpAddr) -> Option<IpAddr> {
+    pub(super) fn source_for_subscriber(&mut self, now: Duration, to: IpAddr) -> Option<IpAddr> {
         if to.is_ipv4() {
             return Some(self.own.into());
         }
@@ -58,7 +58,7 @@ impl Errors {
         let known = self.own6.filter(|(asked, _)| *asked == second);
         let (_, own) = *self
             .own6
-            .insert(known.unwrap_or_else(|| (second, icmp_source::towards(to))));
+            .insert(known.unwrap_or_else(|| (second, icmp_source::source_address_for(to))));
         own
     }
 }
@@ -66,10 +66,10 @@ impl Errors {
 impl Worker {
     /// Sends ICMP Fragmentation Needed or Packet Too Big to the sender of the packet in the free slot
     /// (S-101).
-    pub(super) fn tell_too_big(&mut self, view: View, mtu: u16) {
+    pub(super) fn send_icmp_too_big(&mut self, view: IpHeaderView, mtu: u16) {
         let error = Error::TooBig(mtu);
         let packet = &self.send.slot()[HEADROOM..HEADROOM + view.length];
-        if !icmp::may_be_told(packet, &view, error) {
+        if !icmp::may_send_error(packet, &view, error) {
             return;
         }
         if !self.errors.too_big.take(self.now, PER_SECOND) {
@@ -82,13 +82,13 @@ impl Worker {
 
     /// Sends ICMP Unreachable for the packet of `length` bytes that was just read from the TUN device. Does
     /// nothing unless this node is in sync with its cluster, because the address might be assigned after all.
-    pub(super) fn tell_unreachable(&mut self, length: usize) {
+    pub(super) fn send_icmp_unreachable(&mut self, length: usize) {
         if self.now.as_millis() as u64 >= self.shard.knows_until_ms.load(Relaxed) {
             return;
         }
-        let packet = &self.send.read_room()[VNET_HEADER..VNET_HEADER + length];
-        let view = View::parse(packet).ok();
-        let Some(view) = view.filter(|view| icmp::may_be_told(packet, view, Error::Unreachable)) else {
+        let packet = &self.send.read_buffer()[VNET_HEADER..VNET_HEADER + length];
+        let view = IpHeaderView::parse(packet).ok();
+        let Some(view) = view.filter(|view| icmp::may_send_error(packet, view, Error::Unreachable)) else {
             return;
         };
         if !self.errors.unreachable.take(self.now, PER_SECOND) {
@@ -110,23 +110,23 @@ impl Worker {
 
     /// Sends an ICMP error to a subscriber whose `packet` has a source address that is not assigned to the
     /// session (S-99). A host that still uses an old prefix then selects another address.
-    pub(super) fn tell_foreign_source(&mut self, session: u32, packet: &[u8]) {
+    pub(super) fn send_icmp_bad_source(&mut self, session: u32, packet: &[u8]) {
         let error = Error::ForeignSource;
-        let view = View::parse(packet).ok();
-        let Some(view) = view.filter(|view| icmp::may_be_told(packet, view, error)) else {
+        let view = IpHeaderView::parse(packet).ok();
+        let Some(view) = view.filter(|view| icmp::may_send_error(packet, view, error)) else {
             return;
         };
         if !self.errors.foreign_source.take(self.now, PER_SECOND) {
             return self.shard.counters.count_icmp_error_withheld();
         }
-        let from = self.errors.own_in_session(self.now, view.source);
+        let from = self.errors.source_for_subscriber(self.now, view.source);
         let Some(length) = icmp::error(packet, &view, error, from, &mut self.errors.out) else {
             return;
         };
         self.free_slot();
         self.send.slot()[HEADROOM..HEADROOM + length].copy_from_slice(&self.errors.out[..length]);
         self.shard.counters.count_icmp_error();
-        self.say(session, length);
+        self.send_reply(session, length);
     }
 }
 
@@ -140,62 +140,66 @@ mod tests {
     use nix::sys::socket::{MsgFlags, recv};
 
     use super::*;
-    use crate::packet_loop::from_core::tests::{large, worker_with_offload};
+    use crate::packet_loop::from_core::tests::{udp_gso_packet, worker_with_offload};
     use crate::samples::entries::{session, tunnel};
 
     /// Injects a packet from the core to 10.0.0.`last`. Returns the type, code and source address of the ICMP
     /// reply.
-    fn call(worker: &mut Worker, core: &OwnedFd, last: u8) -> Option<(u8, u8, IpAddr)> {
-        let (_, packet) = large(last);
+    fn icmp_reply_for(worker: &mut Worker, core: &OwnedFd, last: u8) -> Option<(u8, u8, IpAddr)> {
+        let (_, packet) = udp_gso_packet(last);
         let octets = [&VnetHeader::default().encode()[..], &packet].concat();
         nix::unistd::write(core, &octets).expect("there is room");
         worker.read_tun();
         let mut buffer = [0; 1500];
         let length = recv(core.as_raw_fd(), &mut buffer, MsgFlags::MSG_DONTWAIT).ok()?;
         let error = &buffer[VNET_HEADER..length];
-        let view = View::parse(error).expect("well formed");
+        let view = IpHeaderView::parse(error).expect("well formed");
         assert_eq!(view.destination, IpAddr::from([192, 0, 2, 9]));
         Some((error[20], error[21], view.source))
     }
 
     #[test]
-    fn who_calls_an_address_that_nobody_has_is_told_and_who_calls_a_session_that_is_not_open_is_not() {
+    fn unreachable_is_sent_for_unassigned_address_but_not_unopened_session() {
         let (mut worker, core) = worker_with_offload();
         let called = IpAddr::from([10, 0, 0, 9]);
-        assert_eq!(call(&mut worker, &core, 9), Some((3, 1, called)));
-        assert_eq!(call(&mut worker, &core, 2), None, "not open");
-        worker.errors.accepted = Accepted::Device;
+        assert_eq!(icmp_reply_for(&mut worker, &core, 9), Some((3, 1, called)));
+        assert_eq!(icmp_reply_for(&mut worker, &core, 2), None, "not open");
+        worker.errors.accepted = AcceptedSources::Device;
         let own = worker.errors.own.into();
-        assert_eq!(call(&mut worker, &core, 9), Some((3, 1, own)));
+        assert_eq!(icmp_reply_for(&mut worker, &core, 9), Some((3, 1, own)));
         let totals = worker.shard.counters.totals();
         assert_eq!((totals.icmp_errors, totals.dropped(DropReason::NoRoute)), (2, 2));
     }
 
     #[test]
-    fn a_node_that_does_not_follow_its_cluster_does_not_know_who_is_there() {
+    fn out_of_sync_node_sends_no_icmp_unreachable() {
         let (mut worker, core) = worker_with_offload();
         worker.now = Duration::from_secs(7);
         for (until_ms, told) in [(0, false), (7000, false), (7001, true)] {
             worker.shard.knows_until_ms.store(until_ms, Relaxed);
-            assert_eq!(call(&mut worker, &core, 9).is_some(), told, "{until_ms}");
+            assert_eq!(
+                icmp_reply_for(&mut worker, &core, 9).is_some(),
+                told,
+                "{until_ms}"
+            );
         }
     }
 
     #[test]
-    fn so_many_are_told_in_a_second_and_none_of_another_kind_fewer() {
+    fn icmp_errors_are_rate_limited_per_kind() {
         let (mut worker, core) = worker_with_offload();
         worker.now = Duration::from_secs(7);
-        let told = (0..PER_SECOND + 3).filter(|_| call(&mut worker, &core, 9).is_some());
+        let told = (0..PER_SECOND + 3).filter(|_| icmp_reply_for(&mut worker, &core, 9).is_some());
         assert_eq!(told.count(), PER_SECOND as usize);
         assert_eq!(worker.shard.counters.totals().icmp_errors_withheld, 3);
         let mut small = session(4, 11, [10, 0, 0, 1]);
         small.mtu = 100;
         worker.table.apply(TableUpdate::Session(small));
-        let (_, mut packet) = large(1);
+        let (_, mut packet) = udp_gso_packet(1);
         packet[6] = 0x40;
         worker.free_slot()[HEADROOM..HEADROOM + packet.len()].copy_from_slice(&packet);
-        let view = View::parse(&packet).expect("well formed");
-        worker.tell_too_big(view, 100);
+        let view = IpHeaderView::parse(&packet).expect("well formed");
+        worker.send_icmp_too_big(view, 100);
         assert_eq!(
             worker.shard.counters.totals().icmp_errors,
             u64::from(PER_SECOND) + 1
@@ -204,7 +208,7 @@ mod tests {
 
     /// A host behind the CPE still uses an old prefix, and the CPE pings its gateway.
     #[test]
-    fn a_subscriber_hears_in_his_session_what_concerns_him() {
+    fn icmpv6_errors_and_echo_replies_return_through_the_session() {
         let (mut worker, _core) = worker_with_offload();
         let lac = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
         lac.set_nonblocking(true).expect("a flag");

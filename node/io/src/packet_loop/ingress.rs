@@ -7,29 +7,29 @@ use std::ops::Range;
 use holdfast_dataplane::ecn::{self, ECN};
 use holdfast_dataplane::ipsec::{self, Via};
 use holdfast_dataplane::rate::{Direction, Priority};
-use holdfast_dataplane::uplink::{self, Uplink};
+use holdfast_dataplane::uplink::{self, UplinkAction};
 use holdfast_dataplane::{DropReason, header};
 use holdfast_protocol::{SessionId, TunnelId};
 use holdfast_telemetry::throttled;
 
 use super::Worker;
-use super::cross_shard::Origin;
+use super::cross_shard::ReceiveMetadata;
 use crate::MAX_DATAGRAM;
 use crate::batch::{ReceiveBatch, Segments};
 use crate::inbound::{Inbound, is_terminate_request};
-use crate::tun::{LEAST_WRITES, Written};
+use crate::tun::{MIN_RING_WRITES, WriteCounts};
 
 const LOG_TARGET: &str = "holdfast::io::shard::ingress";
 
 /// Maximum PPP frames of unknown sessions that a shard sends to the control plane per second. The excess is
 /// dropped and counted as `unknown_session`.
-const EARLY_PER_SECOND: u32 = 500;
+const EARLY_FRAMES_PER_SECOND: u32 = 500;
 
 impl Worker {
     /// Handles one batch from a socket, and returns the number of its messages.
     pub(super) fn receive(&mut self, socket: usize, receive: &mut ReceiveBatch) -> usize {
         if std::mem::take(&mut self.slept) {
-            receive.ask_for_one();
+            receive.limit_next_to_one();
         }
         let count = match receive.receive(&self.shard.sockets[socket]) {
             Ok(count) => count,
@@ -38,7 +38,7 @@ impl Worker {
                 return 0;
             }
         };
-        self.take_updates();
+        self.apply_table_updates();
         self.shard
             .counters
             .count_drops(DropReason::SocketFull, receive.lost());
@@ -74,7 +74,7 @@ impl Worker {
                 true => ipsec.arrival(message.from, to, message.mark, message.interface),
                 false => (message.from, Via::Plain),
             };
-            let origin = Origin {
+            let origin = ReceiveMetadata {
                 from,
                 via,
                 to: SocketAddr::new(to, listen.port()),
@@ -90,15 +90,15 @@ impl Worker {
 
     /// Classifies and dispatches each datagram of the GRO message in `octets`. Packets for the TUN device are
     /// coalesced by flow until [`Self::write_coalesced`] is called.
-    pub(super) fn handle_message(&mut self, origin: Origin, datagrams: Segments, octets: &mut [u8]) {
+    pub(super) fn handle_message(&mut self, origin: ReceiveMetadata, datagrams: Segments, octets: &mut [u8]) {
         for place in datagrams {
             let start = place.start;
-            let Some(packet) = self.sort(origin, &mut octets[place]) else {
+            let Some(packet) = self.classify_and_dispatch(origin, &mut octets[place]) else {
                 continue;
             };
             self.coalesce(octets, start + packet.start..start + packet.end);
         }
-        self.hand_over(origin);
+        self.flush_cross_shard(origin);
     }
 
     /// Queues a packet in `octets` for the TUN, until [`Self::write_coalesced`].
@@ -112,7 +112,7 @@ impl Worker {
     #[cfg(test)]
     pub(super) fn handle_datagram(&mut self, octets: &mut [u8], from: SocketAddr, to: SocketAddr) {
         let segment = octets.len().max(1);
-        let origin = Origin {
+        let origin = ReceiveMetadata {
             from,
             to,
             segment,
@@ -125,12 +125,12 @@ impl Worker {
 
     /// Writes the coalesced packets, whose data is in `octets`, to the TUN device.
     pub(super) fn write_coalesced(&mut self, octets: &mut [u8]) {
-        if self.coalescer.waiting() >= LEAST_WRITES && self.ring.is_some() {
-            self.write_together(octets);
+        if self.coalescer.waiting() >= MIN_RING_WRITES && self.ring.is_some() {
+            self.write_with_io_uring(octets);
         }
         while let Some(large) = self.coalescer.take(octets) {
             let tun = self.shard.tun.as_ref();
-            let taken = tun.is_some_and(|tun| tun.write_joined(&large, octets).is_ok());
+            let taken = tun.is_some_and(|tun| tun.write_coalesced(&large, octets).is_ok());
             let packets = large.packets as u64;
             let refused = if taken { 0 } else { packets };
             self.shard.counters.count_to_tun(packets - refused, refused);
@@ -138,11 +138,11 @@ impl Worker {
     }
 
     /// Writes the coalesced packets through io_uring, which takes many packets per system call.
-    fn write_together(&mut self, octets: &mut [u8]) {
+    fn write_with_io_uring(&mut self, octets: &mut [u8]) {
         let (Some(ring), Some(tun)) = (&mut self.ring, &self.shard.tun) else {
             return;
         };
-        let mut written = Written::default();
+        let mut written = WriteCounts::default();
         while let Some(large) = self.coalescer.take(octets) {
             if ring.is_full(&large) {
                 written += ring.write(tun, octets);
@@ -165,12 +165,12 @@ impl Worker {
 
     /// Classifies and dispatches one datagram. If it contains an IP packet for the TUN device, returns the
     /// packet's range for the caller to write.
-    fn sort(&mut self, origin: Origin, octets: &mut [u8]) -> Option<Range<usize>> {
+    fn classify_and_dispatch(&mut self, origin: ReceiveMetadata, octets: &mut [u8]) -> Option<Range<usize>> {
         if octets.len() > MAX_DATAGRAM {
             self.shard.counters.count_drop(DropReason::Truncated);
             return None;
         }
-        let Origin {
+        let ReceiveMetadata {
             from, to, tos, via, ..
         } = origin;
         let (policy, now_ms) = (&self.shard.policy, self.now.as_millis() as u64);
@@ -187,14 +187,14 @@ impl Worker {
             }
             _ => uplink::classify(&mut self.table, policy, from, octets, now_ms),
         };
-        if self.clearing.is_some_and(|keep| !keep.covers(&judged, octets)) {
+        if self.clearing.is_some_and(|keep| !keep.allows(&judged, octets)) {
             self.shard.counters.count_drop(DropReason::Backlog);
             return None;
         }
         match judged {
-            Uplink::Control { tunnel, end } => {
+            UplinkAction::Control { tunnel, end } => {
                 let datagram = octets[header::control_start(header::transport(&from))..end].to_vec();
-                if self.tell(Inbound::Control {
+                if self.send_to_control_plane(Inbound::Control {
                     from,
                     to,
                     tunnel,
@@ -203,7 +203,7 @@ impl Worker {
                     self.shard.counters.count_control();
                 }
             }
-            Uplink::Foreign { shard } => self.keep_for(shard, origin, octets),
+            UplinkAction::Foreign { shard } => self.buffer_for_shard(shard, origin, octets),
             judged => return self.dispatch(judged, tos, octets),
         }
         None
@@ -212,8 +212,13 @@ impl Worker {
     /// Dispatches a classified data message of this shard. Returns the range of an IP packet for the TUN
     /// device, if there is one. `tos` is the outer header's TOS.
     #[inline]
-    pub(super) fn dispatch(&mut self, judged: Uplink, tos: u8, octets: &mut [u8]) -> Option<Range<usize>> {
-        if let Uplink::Packet { session, .. } | Uplink::Echo { session, .. } = judged
+    pub(super) fn dispatch(
+        &mut self,
+        judged: UplinkAction,
+        tos: u8,
+        octets: &mut [u8],
+    ) -> Option<Range<usize>> {
+        if let UplinkAction::Packet { session, .. } | UplinkAction::Echo { session, .. } = judged
             && self.table.session(session).encrypted
         {
             self.request_checkpoint(session);
@@ -222,42 +227,44 @@ impl Worker {
             self.tapping.note_uplink(self.now, &self.table, &judged, octets);
         }
         match judged {
-            Uplink::Packet { session, .. }
-            | Uplink::Echo { session, .. }
-            | Uplink::LcpEcho { session, .. }
-            | Uplink::Anchored { session, .. }
-            | Uplink::Ethernet { session, .. }
+            UplinkAction::Packet { session, .. }
+            | UplinkAction::Echo { session, .. }
+            | UplinkAction::LcpEcho { session, .. }
+            | UplinkAction::Anchored { session, .. }
+            | UplinkAction::Ethernet { session, .. }
                 if !self.forwards =>
             {
                 self.count_drops_of(session, DropReason::Isolated, 1);
             }
-            Uplink::Packet { session, .. }
-            | Uplink::Onward { session, .. }
-            | Uplink::Ethernet { session, .. }
+            UplinkAction::Packet { session, .. }
+            | UplinkAction::Onward { session, .. }
+            | UplinkAction::Ethernet { session, .. }
                 if tos & ECN != 0 && !propagate_ecn(&judged, tos, octets) =>
             {
                 self.count_drops_of(session, DropReason::Congestion, 1);
             }
-            Uplink::Packet { session, packet } => {
+            UplinkAction::Packet { session, packet } => {
                 let bytes = &octets[packet.clone()];
-                if self.lets_leave(session, bytes) && self.shape_upstream(session, bytes) {
+                if self.apply_upstream_filters(session, bytes) && self.shape_upstream(session, bytes) {
                     let shared = &self.table.session(session).shared;
                     shared.count_received(self.shard.policy.shard, bytes.len());
                     return Some(packet);
                 }
             }
-            Uplink::Anchored { session, frame } => self.pass_upstream(session, &octets[frame], tos),
-            Uplink::Ethernet { session, frame } => self.take_frame(session, &octets[frame]),
-            Uplink::Ppp {
+            UplinkAction::Anchored { session, frame } => {
+                self.forward_mppe_to_owner(session, &octets[frame], tos)
+            }
+            UplinkAction::Ethernet { session, frame } => self.handle_peer_frame(session, &octets[frame]),
+            UplinkAction::Ppp {
                 tunnel,
                 session,
                 frame,
             } => {
-                if !self.take_probe_reply((tunnel, session), &octets[frame.clone()]) {
+                if !self.handle_probe_reply((tunnel, session), &octets[frame.clone()]) {
                     return None;
                 }
                 let frame = octets[frame].to_vec();
-                if self.tell(Inbound::Ppp {
+                if self.send_to_control_plane(Inbound::Ppp {
                     tunnel,
                     session,
                     frame,
@@ -265,31 +272,33 @@ impl Worker {
                     self.shard.counters.count_ppp();
                 }
             }
-            Uplink::Early {
+            UplinkAction::Early {
                 tunnel,
                 session,
                 frame,
-            } => self.tell_early(tunnel, session, &octets[frame]),
-            Uplink::Echo { session, packet } => {
-                if self.admits(session, Direction::Up, packet.len(), Some(Priority::Small)) {
+            } => self.report_early_frame(tunnel, session, &octets[frame]),
+            UplinkAction::Echo { session, packet } => {
+                if self.police(session, Direction::Up, packet.len(), Some(Priority::Small)) {
                     self.answer_echo(session, &octets[packet]);
                 } else {
                     self.count_drops_of(session, DropReason::RateUp, 1);
                 }
             }
-            Uplink::ForeignSource { session, packet } => {
+            UplinkAction::ForeignSource { session, packet } => {
                 self.shard.counters.count_drop(DropReason::SourceAddress);
                 if self.forwards {
-                    self.tell_foreign_source(session, &octets[packet]);
+                    self.send_icmp_bad_source(session, &octets[packet]);
                 }
             }
-            Uplink::LcpEcho { session, packet } => self.answer_lcp_echo(session, &octets[packet]),
-            Uplink::Onward { session, to, frame } => {
-                self.tell_hang_up(session, &octets[frame.clone()]);
-                self.pass_onward(session, to, &octets[frame], tos & !ECN);
+            UplinkAction::LcpEcho { session, packet } => self.answer_lcp_echo(session, &octets[packet]),
+            UplinkAction::Onward { session, to, frame } => {
+                self.report_terminate_request(session, &octets[frame.clone()]);
+                self.switch_frame(session, to, &octets[frame], tos & !ECN);
             }
-            Uplink::Control { .. } | Uplink::Foreign { .. } => unreachable!("the caller handles these"),
-            Uplink::Drop(reason) => self.shard.counters.count_drop(reason),
+            UplinkAction::Control { .. } | UplinkAction::Foreign { .. } => {
+                unreachable!("the caller handles these")
+            }
+            UplinkAction::Drop(reason) => self.shard.counters.count_drop(reason),
         }
         None
     }
@@ -311,10 +320,10 @@ impl Worker {
 
     /// Copies a switched session's LCP Terminate-Request to the control plane (see [`is_terminate_request`]).
     /// If the copy is lost, only the exact terminate cause is missing.
-    fn tell_hang_up(&self, session: u32, frame: &[u8]) {
+    fn report_terminate_request(&self, session: u32, frame: &[u8]) {
         if is_terminate_request(frame) {
             let entry = self.table.session(session);
-            self.tell(Inbound::Ppp {
+            self.send_to_control_plane(Inbound::Ppp {
                 tunnel: self.table.tunnel_of(entry).id,
                 session: entry.id,
                 frame: frame.to_vec(),
@@ -324,13 +333,13 @@ impl Worker {
 
     /// Sends a PPP frame of an unknown session to the control plane, because the tunnel's owner may already
     /// have the session. A standalone node has all sessions, so it drops the frame.
-    fn tell_early(&mut self, tunnel: TunnelId, session: SessionId, frame: &[u8]) {
-        let may_be_known = self.members.is_some() && self.early.take(self.now, EARLY_PER_SECOND);
+    fn report_early_frame(&mut self, tunnel: TunnelId, session: SessionId, frame: &[u8]) {
+        let may_be_known = self.members.is_some() && self.early.take(self.now, EARLY_FRAMES_PER_SECOND);
         if !may_be_known {
             return self.shard.counters.count_drop(DropReason::UnknownSession);
         }
         let frame = frame.to_vec();
-        if self.tell(Inbound::Ppp {
+        if self.send_to_control_plane(Inbound::Ppp {
             tunnel,
             session,
             frame,
@@ -340,7 +349,7 @@ impl Worker {
     }
 
     /// Sends a message to this shard's control thread. Returns false if the channel is too full.
-    pub(super) fn tell(&self, message: Inbound) -> bool {
+    pub(super) fn send_to_control_plane(&self, message: Inbound) -> bool {
         let control = &self.shard.inbound[self.shard.policy.shard];
         let (room, all) = (control.capacity(), control.max_capacity());
         let is_setup = matches!(message, Inbound::Control { tunnel: 0, .. });
@@ -370,12 +379,12 @@ impl Worker {
 
 /// Propagates the ECN field of the outer header to the inner packet. Returns false if the packet must be
 /// dropped.
-fn propagate_ecn(judged: &Uplink, tos: u8, datagram: &mut [u8]) -> bool {
+fn propagate_ecn(judged: &UplinkAction, tos: u8, datagram: &mut [u8]) -> bool {
     let is_marked = tos & ECN == ecn::CE;
     match judged {
-        Uplink::Packet { packet, .. } => ecn::carry(&mut datagram[packet.clone()], tos),
-        Uplink::Onward { frame, .. } if is_marked => ecn::mark_ppp(&mut datagram[frame.clone()]),
-        Uplink::Ethernet { frame, .. } if is_marked => ecn::mark_ethernet(&mut datagram[frame.clone()]),
+        UplinkAction::Packet { packet, .. } => ecn::propagate(&mut datagram[packet.clone()], tos),
+        UplinkAction::Onward { frame, .. } if is_marked => ecn::mark_ppp(&mut datagram[frame.clone()]),
+        UplinkAction::Ethernet { frame, .. } if is_marked => ecn::mark_ethernet(&mut datagram[frame.clone()]),
         _ => true,
     }
 }

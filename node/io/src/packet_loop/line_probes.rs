@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_dataplane::downlink::HEADROOM;
-use holdfast_dataplane::probe::{self, FRAME_BYTES, Reply, Schedule, Verdict};
+use holdfast_dataplane::probe::{self, FRAME_BYTES, Reply, ReplyAction, Schedule};
 use holdfast_dataplane::{DropReason, TableUpdate};
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 
@@ -32,13 +32,13 @@ pub(super) struct Probing {
     passage_doubt_until: Duration,
     /// When a line was last visited rather than skipped.
     active_at: Duration,
-    /// When [`Worker::rest_if_idle`] last checked the tunnels.
+    /// When [`Worker::skip_probing_if_idle`] last checked the tunnels.
     checked_at: Duration,
 }
 
 /// A probe that must be sent now.
 #[derive(Clone, Copy)]
-struct Due {
+struct DueProbe {
     ids: SessionIds,
     /// Index of the session in the forwarding table.
     index: u32,
@@ -62,7 +62,7 @@ impl Probing {
 
     /// Records the loss of a datagram from another member. This affects sequenced sessions, whose probe
     /// replies regularly use inter-node forwarding.
-    pub(super) fn note_passage_gap(&mut self, now: Duration) {
+    pub(super) fn note_inter_node_loss(&mut self, now: Duration) {
         self.passage_doubt_until = now + Duration::from_secs(1);
     }
 
@@ -76,7 +76,7 @@ impl Probing {
 impl Worker {
     /// Applies a table update to the probe schedule, which holds each open session of this shard that has
     /// probing enabled.
-    pub(super) fn follow_lines(&mut self, update: &TableUpdate) {
+    pub(super) fn update_probe_schedule(&mut self, update: &TableUpdate) {
         let (policy, schedule) = (&self.shard.policy, &mut self.probing.schedule);
         match update {
             TableUpdate::Session(entry) if entry.tunnel.shard(policy.shards) != policy.shard => {}
@@ -101,7 +101,7 @@ impl Worker {
         if !self.probing.schedule.is_due(self.now) {
             return;
         }
-        self.rest_if_idle();
+        self.skip_probing_if_idle();
         let (began, mut has_sent) = (clock::since_boot(), false);
         for due in self.visit_lines(began).into_iter().flatten() {
             if self.send_probe(due).is_some() {
@@ -117,7 +117,7 @@ impl Worker {
     }
 
     /// While probing is off or paused, checks each tunnel once a second instead of visiting each line.
-    fn rest_if_idle(&mut self) {
+    fn skip_probing_if_idle(&mut self) {
         let (probing, second) = (&mut self.probing, Duration::from_secs(1));
         if self.now >= probing.active_at + 2 * second && self.now >= probing.checked_at + second {
             probing.checked_at = self.now;
@@ -132,7 +132,7 @@ impl Worker {
     }
 
     /// Visits the lines of one round, and returns the probes that they need.
-    fn visit_lines(&mut self, began: Duration) -> [Option<Due>; VISITS_PER_ROUND] {
+    fn visit_lines(&mut self, began: Duration) -> [Option<DueProbe>; VISITS_PER_ROUND] {
         let (table, has_doubt) = (&self.table, !self.forwards || self.now < self.probing.doubt_until);
         let lines = self
             .probing
@@ -161,7 +161,7 @@ impl Worker {
             let is_excused = !table.tunnel_of(session).shared.counts_loss(self.now)
                 || (session.sequencing && self.now < self.probing.passage_doubt_until);
             if is_excused {
-                line.excuse_probes();
+                line.exclude_probes_from_loss();
             }
             let is_ours = if session.sequencing {
                 shared.sequence.is_here()
@@ -172,15 +172,15 @@ impl Worker {
                 line.visit(plan, &shared.meter) && self.forwards && is_ours && shared.onward().is_none();
             let (id, node) = (is_due.then(|| line.send(began))?, plan.node);
             if is_excused {
-                line.excuse_probes();
+                line.exclude_probes_from_loss();
             }
-            Some(Due { ids, index, id, node })
+            Some(DueProbe { ids, index, id, node })
         })
     }
 
     /// Sends one probe. Returns `None` if this node cannot reach the line, which is a gap in the measurement
     /// and not a loss.
-    fn send_probe(&mut self, Due { ids, index, id, node }: Due) -> Option<()> {
+    fn send_probe(&mut self, DueProbe { ids, index, id, node }: DueProbe) -> Option<()> {
         let session = self.table.session(index);
         let encapsulation = Some(self.table.encapsulation(session)).filter(|it| it.is_active())?;
         let destination = self
@@ -189,7 +189,7 @@ impl Worker {
         let mut ns = None;
         if session.sequencing {
             let drawn = session.shared.sequence.draw();
-            self.ask_for_numbers(ids.0, ids.1, &session.shared, drawn.ask);
+            self.request_sequence_numbers(ids.0, ids.1, &session.shared, drawn.ask);
             ns = Some(drawn.ns?);
         }
         let frame = probe::request(id, session.magics.local, node);
@@ -203,7 +203,7 @@ impl Worker {
     }
 
     /// Handles a PPP frame if it answers a probe. Returns whether the session's actor needs the frame.
-    pub(super) fn take_probe_reply(&mut self, ids: SessionIds, frame: &[u8]) -> bool {
+    pub(super) fn handle_probe_reply(&mut self, ids: SessionIds, frame: &[u8]) -> bool {
         let Some(reply) = Reply::parse(frame) else {
             return true;
         };
@@ -226,12 +226,12 @@ impl Worker {
         let is_keepalive = line.take_keepalive();
         // Charge only measured and forwarded replies to the CPU budget. A subscriber can send any number of
         // other replies, which must not slow down the probing of all lines.
-        self.probing.replies += u32::from(matches!(verdict, Verdict::Measured | Verdict::Pass(_)));
+        self.probing.replies += u32::from(matches!(verdict, ReplyAction::Measured | ReplyAction::Pass(_)));
         let is_for_actor = match verdict {
-            Verdict::Measured => false,
-            Verdict::Keepalive => true,
-            Verdict::Pass(node) => !self.pass_probe_reply(NodeId::new(node.into()), ids, reply.id),
-            Verdict::Stray => {
+            ReplyAction::Measured => false,
+            ReplyAction::Keepalive => true,
+            ReplyAction::Pass(node) => !self.forward_probe_reply(NodeId::new(node.into()), ids, reply.id),
+            ReplyAction::Stray => {
                 self.shard.counters.count_drop(DropReason::StrayProbeReply);
                 false
             }
@@ -253,7 +253,7 @@ impl Worker {
 
     /// Forwards a reply to the node that sent the probe. Returns false if that node is not a live member. The
     /// record holds the kind, the Identifier, the local IDs, and the forwarding delay in microseconds.
-    fn pass_probe_reply(&mut self, node: NodeId, (tunnel, session): SessionIds, id: u8) -> bool {
+    fn forward_probe_reply(&mut self, node: NodeId, (tunnel, session): SessionIds, id: u8) -> bool {
         let Some(members) = &mut self.members else {
             return false;
         };
@@ -269,8 +269,8 @@ impl Worker {
         true
     }
 
-    /// Handles a record that another node sent with [`Self::pass_probe_reply`].
-    pub(super) fn take_passed_probe_reply(&mut self, record: &[u8]) -> Result<(), DropReason> {
+    /// Handles a record that another node sent with [`Self::forward_probe_reply`].
+    pub(super) fn handle_forwarded_probe_reply(&mut self, record: &[u8]) -> Result<(), DropReason> {
         let &[_, id, a, b, c, d, e, f, g, h] = record.first_chunk().ok_or(DropReason::Runt)?;
         let (tunnel, session) = (u16::from_be_bytes([a, b]), u16::from_be_bytes([c, d]));
         let index = self.table.find_session_again(tunnel, session);

@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use holdfast_dataplane::DropReason;
 use holdfast_dataplane::downlink::{self, HEADROOM};
-use holdfast_dataplane::ip::View;
-use holdfast_dataplane::rate::Offered;
+use holdfast_dataplane::ip::IpHeaderView;
+use holdfast_dataplane::rate::OfferResult;
 
 use super::Worker;
-use super::egress::NUMBERED_TOS;
+use super::egress::SEQUENCED_TOS;
 use crate::clock;
 use crate::handle::PppRoute;
 use crate::inbound::Inbound;
@@ -57,7 +57,7 @@ impl Worker {
     }
 
     /// Queues the packet in the free slot if its encrypted session has no key for it. Returns whether it did so.
-    pub(super) fn hold_for_key(&mut self, index: u32, view: &View) -> bool {
+    pub(super) fn hold_for_key(&mut self, index: u32, view: &IpHeaderView) -> bool {
         let has_key =
             self.now < self.keys_until() && self.table.cipher(index).is_some_and(|cipher| cipher.has_key());
         let session = self.table.session(index);
@@ -68,8 +68,8 @@ impl Worker {
         }
         let packet = &self.send.slot()[HEADROOM..HEADROOM + view.length];
         let dropped = match self.shapers.down.hold(ids, packet, view, self.now) {
-            Offered::Waits { dropped } => dropped,
-            Offered::Send | Offered::Full => 1,
+            OfferResult::Waits { dropped } => dropped,
+            OfferResult::Send | OfferResult::Full => 1,
         };
         self.count_drops_of(index, DropReason::NoKey, dropped);
         if dropped > 0 {
@@ -101,8 +101,8 @@ impl Worker {
     }
 
     /// Encrypts and sends the packet of `length` bytes in the free slot.
-    pub(super) fn depart_encrypted(&mut self, index: u32, length: usize) {
-        if let Err(reason) = self.try_depart_encrypted(index, length) {
+    pub(super) fn transmit_encrypted(&mut self, index: u32, length: usize) {
+        if let Err(reason) = self.try_transmit_encrypted(index, length) {
             self.count_drops_of(index, reason, 1);
         }
         self.request_checkpoint(index);
@@ -110,14 +110,14 @@ impl Worker {
 
     /// Takes the key after all other checks, because the subscriber has to skip every key that is wasted on
     /// an unsent packet.
-    fn try_depart_encrypted(&mut self, index: u32, length: usize) -> Result<(), DropReason> {
+    fn try_transmit_encrypted(&mut self, index: u32, length: usize) -> Result<(), DropReason> {
         let session = self.table.session(index);
         let tunnel = self.table.tunnel_of(session);
-        let destination = self.destination_of(tunnel, NUMBERED_TOS)?;
+        let destination = self.destination_of(tunnel, SEQUENCED_TOS)?;
         let mut ns = None;
         if session.sequencing {
             let drawn = session.shared.sequence.draw();
-            self.ask_for_numbers(tunnel.id, session.id, &session.shared, drawn.ask);
+            self.request_sequence_numbers(tunnel.id, session.id, &session.shared, drawn.ask);
             ns = Some(drawn.ns.ok_or(DropReason::SequenceExhausted)?);
         }
         let (policy, slot) = (&self.shard.policy, self.send.slot());
@@ -141,7 +141,7 @@ impl Worker {
         if !self.table.session(index).encrypted {
             return Ok(false);
         }
-        let view = View::parse(packet)?;
+        let view = IpHeaderView::parse(packet)?;
         self.free_slot()[HEADROOM..][..view.length].copy_from_slice(&packet[..view.length]);
         self.deliver_here(index, view);
         Ok(true)
@@ -156,7 +156,7 @@ impl Worker {
             .and_then(|cipher| cipher.poll_request(self.now));
         let Some(request) = request else { return };
         let session = self.table.session(index);
-        self.tell(Inbound::Mppe {
+        self.send_to_control_plane(Inbound::Mppe {
             tunnel: self.table.tunnel_of(session).id,
             session: session.id,
             request: Box::new(request),
@@ -168,25 +168,25 @@ impl Worker {
 mod tests {
     use etherparse::PacketBuilder;
     use holdfast_dataplane::TableUpdate;
-    use holdfast_dataplane::mppe::{Chain, Checkpoint};
+    use holdfast_dataplane::mppe::{Checkpoint, KeyChain};
 
     use super::*;
     use crate::packet_loop::backlog::tests::worker;
     use crate::samples::entries::{session, tunnel};
 
     #[test]
-    fn a_former_owner_sends_nothing_that_is_encrypted() {
+    fn former_owner_sends_no_mppe_packets() {
         let (mut worker, _, _) = worker();
         worker.table.apply(TableUpdate::Tunnel(tunnel(4)));
         worker
             .table
             .apply(TableUpdate::Anchor(tunnel(4).tunnel.group(), true));
-        let (mut entry, mut send) = (session(4, 10, [10, 0, 0, 1]), Chain::new(&[7; 16]));
+        let (mut entry, mut send) = (session(4, 10, [10, 0, 0, 1]), KeyChain::new(&[7; 16]));
         for reserved in [0, 64] {
             send.advance_to(reserved);
             entry.mppe = Some(Box::new(Checkpoint {
                 send,
-                receive: Chain::new(&[8; 16]),
+                receive: KeyChain::new(&[8; 16]),
             }));
             worker.table.apply(TableUpdate::Session(entry.clone()));
         }
@@ -201,7 +201,7 @@ mod tests {
             worker.free_slot()[HEADROOM..][..packet.len()].copy_from_slice(&packet);
             worker.deliver_here(
                 worker.table.find_session(4, 10).unwrap(),
-                View::parse(&packet).unwrap(),
+                IpHeaderView::parse(&packet).unwrap(),
             );
             worker.flush();
             let totals = worker.shard.counters.totals();

@@ -15,13 +15,13 @@ use proptest::prelude::*;
 
 use super::Worker;
 use super::backlog::tests::worker;
-use super::cross_shard::Origin;
+use super::cross_shard::ReceiveMetadata;
 use super::from_core::tests::worker_with_offload;
 use crate::batch::Segments;
 use crate::samples::entries::{session, tunnel};
 use crate::samples::gso::segments;
 use crate::samples::gso_packet::Flow;
-use crate::samples::random::{Step, flow, in_order, packets, step};
+use crate::samples::random::{PacketSpec, any_packet_spec, flow, in_order, packets};
 use crate::tun::WriteRing;
 
 /// Maximum datagrams per simulated GRO message.
@@ -29,7 +29,7 @@ const LONGEST_MESSAGE: usize = 8;
 
 /// Unusual upstream packets to mix in with plain TCP and UDP.
 #[derive(Clone, Copy, Debug)]
-enum Odd {
+enum Anomaly {
     Icmp4,
     Icmp6,
     /// Inserts IPv4 options into the original packet.
@@ -40,48 +40,48 @@ enum Odd {
     Padding,
 }
 
-fn odd() -> impl Strategy<Value = Option<Odd>> {
+fn any_anomaly() -> impl Strategy<Value = Option<Anomaly>> {
     let all = [
-        Odd::Icmp4,
-        Odd::Icmp6,
-        Odd::IpOptions,
-        Odd::ExtensionHeader,
-        Odd::ForeignSource,
-        Odd::WrongPppProtocol,
-        Odd::Padding,
+        Anomaly::Icmp4,
+        Anomaly::Icmp6,
+        Anomaly::IpOptions,
+        Anomaly::ExtensionHeader,
+        Anomaly::ForeignSource,
+        Anomaly::WrongPppProtocol,
+        Anomaly::Padding,
     ];
     prop::option::weighted(0.15, prop::sample::select(all.to_vec()))
 }
 
 /// Applies the anomaly to `packet`, and wraps the result in a data message for session 11 of tunnel 4.
-fn data(mut packet: Vec<u8>, odd: Option<Odd>) -> Vec<u8> {
+fn data_message(mut packet: Vec<u8>, odd: Option<Anomaly>) -> Vec<u8> {
     let is_v4 = packet[0] >> 4 == 4;
     let mut padding = 0;
     let mut protocol = if is_v4 { 0x21 } else { 0x57 };
     match odd {
-        Some(Odd::Icmp4) => {
+        Some(Anomaly::Icmp4) => {
             (packet, protocol) = (Vec::new(), 0x21);
             let builder = PacketBuilder::ipv4([10, 0, 0, 1], [192, 0, 2, 9], 64).icmpv4_echo_request(7, 1);
             builder.write(&mut packet, &[9; 33]).expect("a vector takes it");
         }
-        Some(Odd::Icmp6) => {
+        Some(Anomaly::Icmp6) => {
             (packet, protocol) = (Vec::new(), 0x57);
             let builder = PacketBuilder::ipv6([0x20; 16], [0x21; 16], 64).icmpv6_echo_request(7, 1);
             builder.write(&mut packet, &[9; 33]).expect("a vector takes it");
         }
-        Some(Odd::IpOptions) if is_v4 => {
+        Some(Anomaly::IpOptions) if is_v4 => {
             packet.splice(20..20, [1; 4]);
             (packet[0], packet[3]) = (0x46, packet[3] + 4);
             holdfast_dataplane::ip::set_checksum(&mut packet[..24]);
         }
-        Some(Odd::ExtensionHeader) if !is_v4 => {
+        Some(Anomaly::ExtensionHeader) if !is_v4 => {
             packet.splice(40..40, [packet[6], 0, 1, 4, 0, 0, 0, 0]);
             (packet[6], packet[5]) = (60, packet[5] + 8);
         }
-        Some(Odd::ForeignSource) => packet[if is_v4 { 13 } else { 8 }] ^= 0x40,
-        Some(Odd::WrongPppProtocol) => protocol ^= 0x21 ^ 0x57,
-        Some(Odd::Padding) => padding = 5,
-        Some(Odd::IpOptions | Odd::ExtensionHeader) | None => {}
+        Some(Anomaly::ForeignSource) => packet[if is_v4 { 13 } else { 8 }] ^= 0x40,
+        Some(Anomaly::WrongPppProtocol) => protocol ^= 0x21 ^ 0x57,
+        Some(Anomaly::Padding) => padding = 5,
+        Some(Anomaly::IpOptions | Anomaly::ExtensionHeader) | None => {}
     }
     let header = [0, 2, 0, 4, 0, 11, 0xff, 3, 0, protocol];
     [&header[..], &packet, &vec![0; padding]].concat()
@@ -120,7 +120,7 @@ fn totals(worker: &Worker) -> (SessionTotals, u64, u64, Vec<u64>) {
 
 /// Simulates GRO. Returns the concatenated datagrams, and the range and segment size of each message. Only
 /// the last datagram of a message may be shorter.
-fn messages(datagrams: &[Vec<u8>]) -> (Vec<u8>, Vec<(Range<usize>, usize)>) {
+fn simulate_gro(datagrams: &[Vec<u8>]) -> (Vec<u8>, Vec<(Range<usize>, usize)>) {
     let mut octets = Vec::new();
     let mut messages: Vec<(Range<usize>, usize)> = Vec::new();
     for datagram in datagrams {
@@ -150,7 +150,7 @@ fn read(core: &OwnedFd) -> Vec<Vec<u8>> {
 }
 
 /// Segments TUN writes according to their virtio-net headers, as the kernel does.
-fn taken_apart(written: &[Vec<u8>]) -> Vec<Vec<u8>> {
+fn segment_tun_writes(written: &[Vec<u8>]) -> Vec<Vec<u8>> {
     let apart = |octets: &Vec<u8>| {
         let (header, packet) = octets.split_at(VNET_HEADER);
         let header = VnetHeader::decode(*header.first_chunk().expect("a header")).expect("of a known kind");
@@ -159,13 +159,13 @@ fn taken_apart(written: &[Vec<u8>]) -> Vec<Vec<u8>> {
     written.iter().flat_map(apart).collect()
 }
 
-fn uplink(steps: &[(Step, Option<Odd>)]) {
+fn assert_upstream_parity(steps: &[(PacketSpec, Option<Anomaly>)]) {
     let lac = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
-    let inner: Vec<Step> = steps.iter().map(|(step, _)| step.clone()).collect();
+    let inner: Vec<PacketSpec> = steps.iter().map(|(step, _)| step.clone()).collect();
     let datagrams: Vec<_> = packets(&inner)
         .into_iter()
         .zip(steps)
-        .map(|(packet, (_, odd))| data(packet, *odd))
+        .map(|(packet, (_, odd))| data_message(packet, *odd))
         .collect();
     let (from, to) = (lac.local_addr().expect("it is bound"), "127.0.0.1:1701");
     let to = to.parse().expect("an address");
@@ -181,9 +181,9 @@ fn uplink(steps: &[(Step, Option<Odd>)]) {
     offloaded.coalescer = Coalescer::new(true, true);
     offloaded.ring = WriteRing::open();
     with_session(&mut offloaded, &lac, |_| {});
-    let (mut octets, messages) = messages(&datagrams);
+    let (mut octets, messages) = simulate_gro(&datagrams);
     for (place, segment) in messages {
-        let origin = Origin {
+        let origin = ReceiveMetadata {
             via: Default::default(),
             from,
             to,
@@ -194,7 +194,7 @@ fn uplink(steps: &[(Step, Option<Odd>)]) {
     }
     offloaded.write_coalesced(&mut octets);
 
-    let (expected, found) = (read(&plain_core), taken_apart(&read(&offloaded_core)));
+    let (expected, found) = (read(&plain_core), segment_tun_writes(&read(&offloaded_core)));
     for packet in &expected {
         let Some(of) = flow(packet).filter(|of| of != &[0]) else {
             continue;
@@ -212,7 +212,7 @@ fn sorted(mut packets: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
 
 /// Sends `flows` from the core, as GSO packets if `large` is set. Returns the datagrams at the LAC, the
 /// packets sent back to the core, and the counters.
-fn downlink(flows: &[Flow], large: bool, change: impl Fn(&mut SessionEntry)) -> Arrived {
+fn run_downstream(flows: &[Flow], large: bool, change: impl Fn(&mut SessionEntry)) -> DownstreamResult {
     let lac = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
     lac.set_nonblocking(true).expect("a socket");
     let (mut worker, core) = if large {
@@ -239,14 +239,14 @@ fn downlink(flows: &[Flow], large: bool, change: impl Fn(&mut SessionEntry)) -> 
     let datagrams: Vec<_> =
         std::iter::from_fn(|| lac.recv(&mut buffer).ok().map(|length| buffer[..length].to_vec())).collect();
     let back = read(&core);
-    let back = if large { taken_apart(&back) } else { back };
+    let back = if large { segment_tun_writes(&back) } else { back };
     // Compare the families separately: their flows have different TOS values, so their datagrams may be
     // reordered.
     let (of_v4, of_v6) = datagrams.into_iter().partition(|datagram| {
         let numbered = datagram[0] & 0x08 != 0;
         datagram[if numbered { 13 } else { 9 }] == 0x21
     });
-    Arrived {
+    DownstreamResult {
         of_v4,
         of_v6,
         back,
@@ -255,14 +255,14 @@ fn downlink(flows: &[Flow], large: bool, change: impl Fn(&mut SessionEntry)) -> 
 }
 
 #[derive(Debug, PartialEq)]
-struct Arrived {
+struct DownstreamResult {
     of_v4: Vec<Vec<u8>>,
     of_v6: Vec<Vec<u8>>,
     back: Vec<Vec<u8>>,
     totals: (SessionTotals, u64, u64, Vec<u64>),
 }
 
-fn from_core() -> impl Strategy<Value = Flow> {
+fn any_downstream_flow() -> impl Strategy<Value = Flow> {
     let sizes = (1usize..2000, 50u16..1500);
     (any::<(bool, bool)>(), sizes, 0usize..4, 0usize..4, any::<u8>()).prop_map(
         |((ipv6, udp), (length, segment), ip_options, tcp_options, flags)| {
@@ -275,15 +275,15 @@ fn from_core() -> impl Strategy<Value = Flow> {
 
 proptest! {
     #[test]
-    fn to_the_core(steps in prop::collection::vec((step(), odd()), 0..50)) {
-        uplink(&steps);
+    fn upstream_is_identical_with_and_without_offloads(steps in prop::collection::vec((any_packet_spec(), any_anomaly()), 0..50)) {
+        assert_upstream_parity(&steps);
     }
 
     #[test]
-    fn to_the_subscriber(
-        flows in prop::collection::vec(from_core(), 1..4), mtu in prop::sample::select(vec![576u16, 1280, 1400]), sequencing: bool,
+    fn downstream_is_identical_with_and_without_offloads(
+        flows in prop::collection::vec(any_downstream_flow(), 1..4), mtu in prop::sample::select(vec![576u16, 1280, 1400]), sequencing: bool,
     ) {
         let change = |entry: &mut SessionEntry| (entry.mtu, entry.sequencing) = (mtu, sequencing);
-        prop_assert_eq!(downlink(&flows, true, change), downlink(&flows, false, change));
+        prop_assert_eq!(run_downstream(&flows, true, change), run_downstream(&flows, false, change));
     }
 }

@@ -10,13 +10,13 @@ use super::Worker;
 impl Worker {
     /// Retries the datagrams that the kernel rejected as too large. Call this after the send batch has been
     /// flushed.
-    pub(super) fn judge_too_big(&mut self) {
+    pub(super) fn retry_oversized_datagrams(&mut self) {
         let too_big = self.send.take_too_big();
         if too_big.is_empty() {
             return;
         }
         for datagram in too_big {
-            if self.judge_again(&datagram).is_none() {
+            if self.retry_oversized(&datagram).is_none() {
                 self.shard.counters.count_drop(DropReason::OuterTooBig);
             }
         }
@@ -25,24 +25,24 @@ impl Worker {
 
     /// Processes the inner packet again with the current MTU. Returns `None` if the kernel would only reject
     /// it again.
-    fn judge_again(&mut self, datagram: &[u8]) -> Option<()> {
-        let packet = downlink::inner(datagram)?;
+    fn retry_oversized(&mut self, datagram: &[u8]) -> Option<()> {
+        let packet = downlink::inner_packet(datagram)?;
         // Look up the session by destination, as for a packet from the TUN device. The packet's bytes are
         // counted for the session a second time.
         let (session, view) = downlink::route(&self.table, packet).ok()?;
         if view.length <= usize::from(self.table.session(session).mtu) {
-            self.follow_path(session);
+            self.refresh_path_mtu(session);
         }
         if view.length <= usize::from(self.table.session(session).mtu) {
             return None;
         }
         self.free_slot()[HEADROOM..HEADROOM + view.length].copy_from_slice(&packet[..view.length]);
-        self.send_judged(session, view);
+        self.send_or_fragment(session, view);
         Some(())
     }
 
     /// Reads the path MTU to the session's LAC from the kernel, and notifies all shards.
-    fn follow_path(&mut self, session: u32) {
+    fn refresh_path_mtu(&mut self, session: u32) {
         let tunnel = self.table.tunnel_of(self.table.session(session));
         let local = tunnel.local.map(|local| local.ip());
         let Ok(mtu) = self.paths.mtu(local, tunnel.peer) else {

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use holdfast_dataplane::downlink::HEADROOM;
-use holdfast_dataplane::ip::View;
-use holdfast_dataplane::rate::{Direction, Offered, Popped, Priority, SLOT_BYTES, SessionIds, Shaper};
+use holdfast_dataplane::ip::IpHeaderView;
+use holdfast_dataplane::rate::{Direction, OfferResult, Popped, Priority, SLOT_BYTES, SessionIds, Shaper};
 use holdfast_dataplane::{DropReason, SessionEntry};
 
 use super::Worker;
@@ -56,7 +56,7 @@ impl Shapers {
 impl Worker {
     /// Returns whether the downstream packet in the free slot may be sent now. Otherwise the packet is
     /// queued, or dropped and counted.
-    pub(super) fn shape(&mut self, index: u32, view: &View) -> bool {
+    pub(super) fn shape(&mut self, index: u32, view: &IpHeaderView) -> bool {
         let session = self.table.session(index);
         if session.encrypted && session.open && self.hold_for_key(index, view) {
             return false;
@@ -77,7 +77,7 @@ impl Worker {
         let Some(rate) = self.table.session(index).rate(Direction::Up) else {
             return true;
         };
-        let view = View::parse(packet).expect("the packet has been classified");
+        let view = IpHeaderView::parse(packet).expect("the packet has been classified");
         let ids = self.queue_ids(index);
         let offered = self.shapers.up.offer(ids, packet, &view, self.now, rate);
         self.count_offered(index, offered, DropReason::RateUp)
@@ -85,7 +85,7 @@ impl Worker {
 
     /// Polices a packet that cannot be queued: a ping to the LNS itself, or a switched frame. Returns whether
     /// the packet may pass.
-    pub(super) fn admits(
+    pub(super) fn police(
         &self,
         index: u32,
         direction: Direction,
@@ -110,7 +110,7 @@ impl Worker {
 
     /// Returns whether the rate limit lets downstream packets of `bytes` in total be sent immediately. All
     /// except the last have the size `largest`.
-    pub(super) fn passes(&self, index: u32, bytes: usize, largest: usize) -> bool {
+    pub(super) fn try_bypass_queue(&self, index: u32, bytes: usize, largest: usize) -> bool {
         let rate = self.table.session(index).rate(Direction::Down);
         rate.is_none_or(|rate| {
             self.shapers
@@ -186,8 +186,8 @@ impl Worker {
             };
             let buckets = &self.table.session(index).shared.buckets;
             buckets.count_held(self.shard.policy.shard, Direction::Down, length);
-            match View::parse(&self.send.slot()[HEADROOM..HEADROOM + length]) {
-                Ok(view) => self.send_judged(index, view),
+            match IpHeaderView::parse(&self.send.slot()[HEADROOM..HEADROOM + length]) {
+                Ok(view) => self.send_or_fragment(index, view),
                 Err(reason) => self.shard.counters.count_drop(reason),
             }
         }
@@ -221,13 +221,13 @@ impl Worker {
     }
 
     /// Counts the drops in the shaper's result. Returns whether the packet may be sent now.
-    fn count_offered(&self, index: u32, offered: Offered, reason: DropReason) -> bool {
+    fn count_offered(&self, index: u32, offered: OfferResult, reason: DropReason) -> bool {
         match offered {
-            Offered::Send => {}
-            Offered::Waits { dropped } => self.count_drops_of(index, reason, dropped),
-            Offered::Full => self.count_drops_of(index, DropReason::RateFull, 1),
+            OfferResult::Send => {}
+            OfferResult::Waits { dropped } => self.count_drops_of(index, reason, dropped),
+            OfferResult::Full => self.count_drops_of(index, DropReason::RateFull, 1),
         }
-        offered == Offered::Send
+        offered == OfferResult::Send
     }
 
     fn count_popped(&self, index: u32, popped: Popped, reason: DropReason) -> Option<usize> {
@@ -247,11 +247,11 @@ mod tests {
     use holdfast_dataplane::rate::Limits;
 
     use super::*;
-    use crate::packet_loop::from_core::tests::{large, worker_with_offload};
+    use crate::packet_loop::from_core::tests::{udp_gso_packet, worker_with_offload};
     use crate::samples::entries::{peer, session, tunnel};
 
     /// Returns limits of 10 kbit/s in each direction, with a burst of 700 bytes.
-    fn slow() -> Limits {
+    fn slow_limits() -> Limits {
         Limits::new((10_000, 700), (10_000, 700))
     }
 
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_much_waits_and_leaves_later_whole_and_in_order() {
+    fn excess_packets_are_queued_and_sent_intact_and_in_order() {
         let (mut worker, core) = worker_with_offload();
         let lac = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
         lac.set_nonblocking(true).expect("a flag");
@@ -272,12 +272,12 @@ mod tests {
         (tunnel.peer, tunnel.local) = (lac.local_addr().expect("it is bound"), None);
         worker.table.apply(TableUpdate::Tunnel(tunnel));
         let mut entry = session(4, 11, [10, 0, 0, 1]);
-        entry.limits = slow();
+        entry.limits = slow_limits();
         worker.now = Duration::from_secs(100);
         use_up_priority(&entry, worker.now);
         worker.table.apply(TableUpdate::Session(entry));
 
-        let (header, packet) = large(1);
+        let (header, packet) = udp_gso_packet(1);
         nix::unistd::write(&core, &[&header.encode()[..], &packet].concat()).expect("there is room");
         worker.read_tun();
         worker.send_shaped();
@@ -309,14 +309,14 @@ mod tests {
     }
 
     #[test]
-    fn what_waits_goes_with_its_session() {
+    fn queued_packets_are_dropped_when_the_session_is_removed() {
         let (mut worker, core) = worker_with_offload();
         let mut entry = session(4, 11, [10, 0, 0, 1]);
-        entry.limits = slow();
+        entry.limits = slow_limits();
         worker.now = Duration::from_secs(100);
         use_up_priority(&entry, worker.now);
         worker.table.apply(TableUpdate::Session(entry));
-        let (header, packet) = large(1);
+        let (header, packet) = udp_gso_packet(1);
         nix::unistd::write(&core, &[&header.encode()[..], &packet].concat()).expect("there is room");
         worker.read_tun();
         worker.table.apply(TableUpdate::RemoveSession(
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn an_upload_is_queued_and_counted_when_it_leaves_and_a_call_overtakes_it() {
+    fn upload_is_queued_and_counted_on_release_and_voice_has_priority() {
         let (mut worker, _core) = worker_with_offload();
         let mut entry = session(4, 11, [10, 0, 0, 1]);
         entry.limits = Limits::new((4_000_000, 0), (0, 0));

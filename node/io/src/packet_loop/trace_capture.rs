@@ -6,23 +6,23 @@ use std::time::Duration;
 use holdfast_dataplane::ForwardingTable;
 use holdfast_dataplane::offload::split::finish_checksum;
 use holdfast_dataplane::offload::{Split, VnetHeader};
-use holdfast_dataplane::uplink::Uplink;
+use holdfast_dataplane::uplink::UplinkAction;
 use holdfast_protocol::SessionIds;
 
-use crate::event_limiter::Allowance;
-use crate::packet_capture::{TAPPED_PER_SECOND, Tap};
+use crate::event_limiter::PerSecondLimiter;
+use crate::packet_capture::{CAPTURES_PER_SECOND, PacketCapture};
 
 /// A shard's handle on the packet trace, with its rate limit.
-pub(super) struct Tapping {
-    tap: Arc<Tap>,
-    copied: Allowance,
+pub(super) struct PacketTracer {
+    tap: Arc<PacketCapture>,
+    copied: PerSecondLimiter,
 }
 
-impl Tapping {
-    pub(super) fn new(tap: Arc<Tap>) -> Self {
+impl PacketTracer {
+    pub(super) fn new(tap: Arc<PacketCapture>) -> Self {
         Self {
             tap,
-            copied: Allowance::default(),
+            copied: PerSecondLimiter::default(),
         }
     }
 
@@ -36,13 +36,13 @@ impl Tapping {
         &mut self,
         now: Duration,
         table: &ForwardingTable,
-        judged: &Uplink,
+        judged: &UplinkAction,
         octets: &[u8],
     ) {
-        if let Uplink::Packet { session, packet }
-        | Uplink::Echo { session, packet }
-        | Uplink::ForeignSource { session, packet } = judged
-            && let Some(ids) = self.chosen(table, *session)
+        if let UplinkAction::Packet { session, packet }
+        | UplinkAction::Echo { session, packet }
+        | UplinkAction::ForeignSource { session, packet } = judged
+            && let Some(ids) = self.ids_if_traced(table, *session)
         {
             self.copy(now, ids, true, || octets[packet.clone()].to_vec());
         }
@@ -56,7 +56,7 @@ impl Tapping {
         (header, split): (&VnetHeader, Option<&Split>),
         packet: &[u8],
     ) {
-        let Some(ids) = self.chosen(table, session) else {
+        let Some(ids) = self.ids_if_traced(table, session) else {
             return;
         };
         let Some(split) = split else {
@@ -85,21 +85,21 @@ impl Tapping {
         session: u32,
         packet: &[u8],
     ) {
-        if let Some(ids) = self.chosen(table, session) {
+        if let Some(ids) = self.ids_if_traced(table, session) {
             self.copy(now, ids, false, || packet.to_vec());
         }
     }
 
-    fn chosen(&self, table: &ForwardingTable, session: u32) -> Option<SessionIds> {
+    fn ids_if_traced(&self, table: &ForwardingTable, session: u32) -> Option<SessionIds> {
         let entry = table.session(session);
         let ids = (table.tunnel_of(entry).id, entry.id);
-        self.tap.is_chosen(ids).then_some(ids)
+        self.tap.is_traced(ids).then_some(ids)
     }
 
     fn copy(&mut self, now: Duration, ids: SessionIds, came: bool, packet: impl FnOnce() -> Vec<u8>) {
-        match self.copied.take(now, TAPPED_PER_SECOND) {
+        match self.copied.take(now, CAPTURES_PER_SECOND) {
             true => self.tap.copy(ids, came, packet()),
-            false => self.tap.miss(),
+            false => self.tap.count_missed(),
         }
     }
 }

@@ -11,17 +11,17 @@ use holdfast_dataplane::{DropReason, Encapsulation, path_mtu};
 use holdfast_protocol::SessionIds;
 
 use super::Worker;
-use super::egress::NUMBERED_TOS;
+use super::egress::SEQUENCED_TOS;
 
 impl Worker {
     /// Switches a PPP frame from the session at index `from` to session `to`. `tos` is the outer TOS of the
     /// received datagram.
-    pub(super) fn pass_onward(&mut self, from: u32, to: SessionIds, frame: &[u8], tos: u8) {
+    pub(super) fn switch_frame(&mut self, from: u32, to: SessionIds, frame: &[u8], tos: u8) {
         let shard = self.shard.policy.shard;
-        if !self.admits(from, Direction::Up, frame.len(), Priority::of_frame(frame)) {
+        if !self.police(from, Direction::Up, frame.len(), Priority::of_frame(frame)) {
             return self.count_drops_of(from, DropReason::RateUp, 1);
         }
-        match self.send_onward(to, frame, tos) {
+        match self.route_switched_frame(to, frame, tos) {
             Ok(()) => {
                 self.table.session(from).shared.count_received(shard, frame.len());
                 self.shard.counters.count_uplink(1);
@@ -35,7 +35,7 @@ impl Worker {
         }
     }
 
-    fn send_onward(
+    fn route_switched_frame(
         &mut self,
         (tunnel, session): SessionIds,
         frame: &[u8],
@@ -61,14 +61,14 @@ impl Worker {
         header::write_data(slot, at, tunnel.get(), session.get(), None);
         let length = DATA_HEADER + frame.len();
         match shard.filter(|_| !is_elsewhere) {
-            Some(shard) => self.pass_to_shard(shard, tunnel, length),
-            None => self.pass(to, length),
+            Some(shard) => self.forward_to_shard(shard, tunnel, length),
+            None => self.forward_to_owner(to, length),
         }
         Ok(())
     }
 
     /// Sends a switched frame that another node or shard has forwarded to this thread for sequencing.
-    pub(super) fn take_passed_frame(&mut self, message: &[u8]) -> Result<(), DropReason> {
+    pub(super) fn handle_forwarded_switched_frame(&mut self, message: &[u8]) -> Result<(), DropReason> {
         let Header::Data {
             tunnel,
             session,
@@ -83,7 +83,7 @@ impl Worker {
         if downlink::is_anchored_elsewhere(&self.table, self.table.session(to)) {
             return Err(DropReason::PassAstray);
         }
-        match self.send_frame(to, &message[frame], NUMBERED_TOS) {
+        match self.send_frame(to, &message[frame], SEQUENCED_TOS) {
             Err(DropReason::RateDown) => Ok(()),
             sent => sent,
         }
@@ -91,7 +91,7 @@ impl Worker {
 
     /// Sends a frame on the session at index `to`, with a sequence number if the peer requires one.
     fn send_frame(&mut self, to: u32, frame: &[u8], tos: u8) -> Result<(), DropReason> {
-        if !self.admits(to, Direction::Down, frame.len(), Priority::of_frame(frame)) {
+        if !self.police(to, Direction::Down, frame.len(), Priority::of_frame(frame)) {
             self.count_drops_of(to, DropReason::RateDown, 1);
             return Err(DropReason::RateDown);
         }
@@ -101,7 +101,7 @@ impl Worker {
         // Do not fragment: several nodes send from one address, so the peer could not reassemble the
         // fragments reliably.
         let encapsulation = self.table.encapsulation(entry);
-        let room = path_mtu::room(
+        let room = path_mtu::inner_mtu(
             way.shared.path_mtu(),
             encapsulation.overhead(&way.peer, entry.sequencing),
         );
@@ -112,16 +112,16 @@ impl Worker {
             return Err(DropReason::CircuitDown);
         }
         let (is_numbered, mut ns) = (entry.sequencing, None);
-        let tos = if is_numbered { NUMBERED_TOS } else { tos };
+        let tos = if is_numbered { SEQUENCED_TOS } else { tos };
         let head = match encapsulation {
             Encapsulation::V2(..) => encapsulation.lead(is_numbered) - path_mtu::PPP_HEADER,
             Encapsulation::V3(wire) => wire.send.header_len(wire.transport),
         };
         let destination = self.destination_of(way, tos)?;
         if is_numbered {
-            let number = downlink::number(&entry.shared, shard);
+            let number = downlink::next_sequence_number(&entry.shared, shard);
             let (Ok((_, ask)) | Err(ask)) = number;
-            self.ask_for_numbers(way.id, entry.id, &entry.shared, ask);
+            self.request_sequence_numbers(way.id, entry.id, &entry.shared, ask);
             ns = number.map_err(|_| DropReason::SequenceExhausted)?.0;
         }
         let slot = self.free_slot();
@@ -149,23 +149,23 @@ mod tests {
     use holdfast_dataplane::{SessionShared, TableUpdate};
 
     use super::*;
-    use crate::inter_node::tests::Looped;
+    use crate::inter_node::tests::LoopbackCluster;
     use crate::packet_loop::backlog::tests::worker;
-    use crate::packet_loop::egress::tests::join;
+    use crate::packet_loop::egress::tests::join_cluster;
     use crate::packet_loop::from_core::tests::worker_with_offload;
     use crate::samples::entries::{peer, session, tunnel};
 
     const FRAME: [u8; 6] = [0xff, 3, 0, 0x21, 0x45, 0];
 
     #[test]
-    fn a_frame_that_needs_a_number_goes_by_the_node_that_gives_it() {
+    fn sequenced_switched_frame_is_sent_by_the_owner() {
         let lac = UdpSocket::bind("127.0.0.1:0").expect("a free port");
         let mut tunnel = tunnel(4);
         (tunnel.peer, tunnel.local) = (lac.local_addr().expect("bound"), None);
         let of_node = |sequence| {
             let (mut worker, ..) = worker();
-            let cluster = Looped::new();
-            join(&mut worker, &cluster);
+            let cluster = LoopbackCluster::new();
+            join_cluster(&mut worker, &cluster);
             worker.table.apply(TableUpdate::Tunnel(tunnel.clone()));
             let mut entry = session(4, 10, [10, 0, 0, 1]);
             (entry.sequencing, entry.shared) = (true, Arc::new(SessionShared::new(1, sequence)));
@@ -174,13 +174,16 @@ mod tests {
         };
         let (mut hears, cluster, to) = of_node(SendSequence::elsewhere(4096));
         hears.forwards = true;
-        assert_eq!(hears.send_onward(to, &FRAME, 0xb8), Ok(()));
+        assert_eq!(hears.route_switched_frame(to, &FRAME, 0xb8), Ok(()));
         let passed = cluster.by_stream.lock().expect("one thread").remove(0);
         assert_eq!(passed[0], 0, "older releases know this as a frame too");
-        assert_eq!(hears.take_passed_frame(&passed), Err(DropReason::PassAstray));
+        assert_eq!(
+            hears.handle_forwarded_switched_frame(&passed),
+            Err(DropReason::PassAstray)
+        );
 
         let (mut owner, cluster, _) = of_node(SendSequence::new(7, 4096));
-        assert_eq!(owner.take_passed_frame(&passed), Ok(()));
+        assert_eq!(owner.handle_forwarded_switched_frame(&passed), Ok(()));
         owner.flush();
         let mut datagram = [0; 64];
         let length = lac.recv(&mut datagram).expect("it was sent");
@@ -191,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_switched_session_is_held_to_its_share_and_its_lcp_passes() {
+    fn switched_session_obeys_its_aggregate_rate_limit_except_for_lcp() {
         let (mut worker, _core) = worker_with_offload();
         let aggregates = Arc::new(Aggregates::new(worker.shard.policy.shard + 1));
         let [mut inbound, outbound] = [11, 12].map(|id| session(4, id, [10, 0, 0, id as u8]));

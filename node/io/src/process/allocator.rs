@@ -1,19 +1,20 @@
 //! The daemon's memory allocator.
 //!
-//! Sessions are many small, long-lived allocations that several threads make and free. mimalloc keeps them denser than the
-//! C library does, and gives the memory back afterwards.
+//! Sessions are many small, long-lived allocations that several threads make and free. mimalloc keeps them
+//! denser than the C library does, and gives the memory back afterwards.
 
 use std::alloc::{GlobalAlloc, Layout};
 
 use libmimalloc_sys::mi_malloc;
 use mimalloc::MiMalloc;
 
-/// [`MiMalloc`], except that it first tries an ordinary block. mimalloc often serves a request for an aligned block from the
-/// next size class, although nearly all of its blocks have the alignment anyway.
+/// [`MiMalloc`], except that it first tries an ordinary block. mimalloc often serves a request for an aligned
+/// block from the next size class, although nearly all of its blocks have the alignment anyway.
 #[derive(Debug)]
 pub struct Allocator;
 
-// SAFETY: every block comes from mimalloc, which frees and resizes it however it was requested, and has the layout's alignment.
+// SAFETY: every block comes from mimalloc, which frees and resizes it however it was requested, and has the
+// layout's alignment.
 unsafe impl GlobalAlloc for Allocator {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {

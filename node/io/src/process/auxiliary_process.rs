@@ -19,7 +19,7 @@ pub fn signals(wanted: impl IntoIterator<Item = Signal>) -> nix::Result<SignalFd
 }
 
 /// Writes a line to standard error, without waiting for its reader.
-pub fn say(text: impl Display) {
+pub fn log_to_stderr(text: impl Display) {
     stderr::detach();
     stderr::line(format_args!("holdfast: {text}"));
 }

@@ -5,7 +5,7 @@ use nix::sys::stat::{Mode, umask};
 
 /// Sets the umask so that only this user can access new files, because the session table contains subscriber
 /// data.
-pub fn keep_files_private() {
+pub fn set_private_umask() {
     umask(Mode::from_bits_truncate(0o077));
 }
 
@@ -19,7 +19,7 @@ const CAPABILITIES: [Capability; 3] = [
 
 /// Makes the permitted capabilities effective. A container gives a non-root user none, but the binary in
 /// Holdfast's image has file capabilities. Must be called before any thread is started.
-pub fn take_up_capabilities() {
+pub fn raise_capabilities() {
     for capability in CAPABILITIES {
         if caps::has_cap(None, CapSet::Permitted, capability).unwrap_or(false) {
             // On failure, the node reports the missing capability when it needs it.
@@ -41,7 +41,7 @@ pub(crate) fn with_raw_sockets<T>(open: impl FnOnce() -> T) -> T {
 }
 
 /// Returns the capabilities that the fast path needs and that are not effective.
-pub fn lacks_for_fast_path() -> Vec<&'static str> {
+pub fn missing_fast_path_capabilities() -> Vec<&'static str> {
     let named = [
         (Capability::CAP_BPF, "CAP_BPF"),
         (Capability::CAP_PERFMON, "CAP_PERFMON"),

@@ -7,38 +7,38 @@ use std::time::Duration;
 use sd_notify::NotifyState;
 
 /// Reports that startup is complete (`READY=1`).
-pub fn started() {
-    tell(&[NotifyState::Ready]);
+pub fn notify_ready() {
+    send_notification(&[NotifyState::Ready]);
 }
 
 /// Sets the one-line status text of the service.
-pub fn status(text: &str) {
-    tell(&[NotifyState::Status(&one_line(text))]);
+pub fn notify_status(text: &str) {
+    send_notification(&[NotifyState::Status(&one_line(text))]);
 }
 
-/// Sends a watchdog keepalive. Call this several times per [`watchdog`] period.
-pub fn alive() {
-    tell(&[NotifyState::Watchdog]);
+/// Sends a watchdog keepalive. Call this several times per [`watchdog_timeout`] period.
+pub fn notify_watchdog() {
+    send_notification(&[NotifyState::Watchdog]);
 }
 
 /// Returns the time without keepalives after which the service manager restarts the daemon, or `None` if the
 /// watchdog is disabled.
-pub fn watchdog() -> Option<Duration> {
+pub fn watchdog_timeout() -> Option<Duration> {
     sd_notify::watchdog_enabled()
 }
 
 /// Extends the stop timeout by `patience`, and shows `text` as the reason for the delay. Call this again
 /// before the extension expires.
-pub fn stop_waits(text: &str, patience: Duration) {
+pub fn extend_stop_timeout(text: &str, patience: Duration) {
     let microseconds = u32::try_from(patience.as_micros()).unwrap_or(u32::MAX);
-    tell(&[
+    send_notification(&[
         NotifyState::ExtendTimeoutUsec(microseconds),
         NotifyState::Status(&one_line(text)),
     ]);
 }
 
 /// Returns whether the whole host is shutting down. This works only with systemd.
-pub fn host_stops() -> bool {
+pub fn is_host_shutting_down() -> bool {
     let asked = Command::new("systemctl").arg("is-system-running").output();
     asked.is_ok_and(|output| output.stdout.trim_ascii() == b"stopping")
 }
@@ -48,7 +48,7 @@ fn one_line(text: &str) -> String {
     text.replace(['\n', '\r'], " ")
 }
 
-fn tell(states: &[NotifyState<'_>]) {
+fn send_notification(states: &[NotifyState<'_>]) {
     // Ignore errors. The socket may be closed or full, and the next notification may succeed.
     let _ = sd_notify::notify(states);
 }

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 /// A thread has stalled if it did not run for longer than this. The value equals the time for which an
 /// acknowledged leader heartbeat proves that the node is still the owner.
-pub(crate) const STALL: Duration = Duration::from_millis(200);
+pub(crate) const STALL_THRESHOLD: Duration = Duration::from_millis(200);
 
-/// Maximum idle wait. A stall can overlap the unused part of a wait, so it can exceed [`STALL`] by this much
+/// Maximum idle wait. A stall can overlap the unused part of a wait, so it can exceed [`STALL_THRESHOLD`] by this much
 /// without being detected. The sum stays below the failure timeout of 300 ms. Twenty idle wake-ups per second
 /// have no measurable cost.
 pub(crate) const LONGEST_WAIT: Duration = Duration::from_millis(50);
@@ -35,20 +35,20 @@ impl StallDetector {
         }
     }
 
-    /// Records that the thread starts to wait for at most `timeout`. Call [`Self::runs`] first, because this
+    /// Records that the thread starts to wait for at most `timeout`. Call [`Self::check`] first, because this
     /// method does not check the time before `now`.
-    pub(crate) fn waits(&mut self, now: Duration, timeout: Duration) {
+    pub(crate) fn begin_wait(&mut self, now: Duration, timeout: Duration) {
         self.ran = now;
         self.waits = timeout;
     }
 
     /// Records that the thread is running at `now`. If it has stalled since the last report, returns the
     /// minimum length of the stall.
-    pub(crate) fn runs(&mut self, now: Duration) -> Option<Duration> {
+    pub(crate) fn check(&mut self, now: Duration) -> Option<Duration> {
         let away = now.saturating_sub(self.ran).saturating_sub(self.waits);
         self.ran = now;
         self.waits = Duration::ZERO;
-        (away > STALL).then_some(away)
+        (away > STALL_THRESHOLD).then_some(away)
     }
 }
 
@@ -70,13 +70,13 @@ mod tests {
         let mut detector = detector();
         for round in 0..100 {
             let now = ms(1000) + LONGEST_WAIT * round;
-            assert_eq!(detector.runs(now), None);
-            detector.waits(now, LONGEST_WAIT);
+            assert_eq!(detector.check(now), None);
+            detector.begin_wait(now, LONGEST_WAIT);
         }
     }
 
     #[test]
-    fn a_wait_that_overslept_is_a_stall_beyond_the_limit_alone() {
+    fn late_wakeup_is_a_stall_only_beyond_the_threshold() {
         for (slept, expected) in [
             (10, None),
             (50, None),
@@ -85,54 +85,54 @@ mod tests {
             (1050, Some(ms(1000))),
         ] {
             let mut detector = detector();
-            detector.waits(ms(1000), ms(50));
-            assert_eq!(detector.runs(ms(1000 + slept)), expected, "slept {slept} ms");
+            detector.begin_wait(ms(1000), ms(50));
+            assert_eq!(detector.check(ms(1000 + slept)), expected, "slept {slept} ms");
         }
     }
 
     #[test]
-    fn a_look_without_waiting_has_nothing_to_oversleep() {
+    fn zero_timeout_does_not_extend_the_threshold() {
         let mut detector = detector();
-        detector.waits(ms(1000), Duration::ZERO);
-        assert_eq!(detector.runs(ms(1201)), Some(ms(201)));
+        detector.begin_wait(ms(1000), Duration::ZERO);
+        assert_eq!(detector.check(ms(1201)), Some(ms(201)));
     }
 
     #[test]
     fn a_long_piece_of_work_is_a_stall_and_many_short_ones_are_not() {
         let mut detector = detector();
-        detector.waits(ms(1000), ms(50));
-        assert_eq!(detector.runs(ms(1050)), None);
+        detector.begin_wait(ms(1000), ms(50));
+        assert_eq!(detector.check(ms(1050)), None);
         for now in [1150, 1250, 1350, 1550] {
-            assert_eq!(detector.runs(ms(now)), None, "at {now} ms");
+            assert_eq!(detector.check(ms(now)), None, "at {now} ms");
         }
-        assert_eq!(detector.runs(ms(1751)), Some(ms(201)));
+        assert_eq!(detector.check(ms(1751)), Some(ms(201)));
     }
 
     /// The unused part of a timeout does not excuse slow work after the wakeup.
     #[test]
-    fn a_wait_is_used_up_when_the_thread_runs_again() {
+    fn unused_timeout_is_discarded_on_wakeup() {
         let mut detector = detector();
-        detector.waits(ms(1000), ms(50));
-        assert_eq!(detector.runs(ms(1000)), None);
-        assert_eq!(detector.runs(ms(1201)), Some(ms(201)));
+        detector.begin_wait(ms(1000), ms(50));
+        assert_eq!(detector.check(ms(1000)), None);
+        assert_eq!(detector.check(ms(1201)), Some(ms(201)));
     }
 
     #[test]
-    fn each_of_several_stalls_is_told_once() {
+    fn each_stall_is_reported_once() {
         let mut detector = detector();
         for start in [1000, 5000, 9000] {
-            detector.waits(ms(start), ms(50));
-            assert_eq!(detector.runs(ms(start + 650)), Some(ms(600)));
-            assert_eq!(detector.runs(ms(start + 650)), None, "told already");
-            assert_eq!(detector.runs(ms(start + 1250)), Some(ms(600)), "another one");
-            assert_eq!(detector.runs(ms(start + 1251)), None);
+            detector.begin_wait(ms(start), ms(50));
+            assert_eq!(detector.check(ms(start + 650)), Some(ms(600)));
+            assert_eq!(detector.check(ms(start + 650)), None, "told already");
+            assert_eq!(detector.check(ms(start + 1250)), Some(ms(600)), "another one");
+            assert_eq!(detector.check(ms(start + 1251)), None);
         }
     }
 
     #[test]
-    fn a_clock_that_stands_still_or_goes_back_is_no_stall() {
+    fn stopped_or_reversed_clock_is_not_a_stall() {
         let mut detector = detector();
-        assert_eq!(detector.runs(ms(1000)), None);
-        assert_eq!(detector.runs(ms(900)), None);
+        assert_eq!(detector.check(ms(1000)), None);
+        assert_eq!(detector.check(ms(900)), None);
     }
 }

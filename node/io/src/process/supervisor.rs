@@ -34,10 +34,10 @@ const DEPTH: usize = 3;
 
 /// Returns whether a supervisor will restart this process when it exits.
 pub fn is_supervised() -> bool {
-    judge(|name| std::env::var_os(name).is_some(), &ancestors())
+    detect_supervisor(|name| std::env::var_os(name).is_some(), &ancestors())
 }
 
-fn judge(has_variable: impl Fn(&str) -> bool, ancestors: &[(u32, String)]) -> bool {
+fn detect_supervisor(has_variable: impl Fn(&str) -> bool, ancestors: &[(u32, String)]) -> bool {
     let is_container = |(pid, name): &(u32, String)| *pid == 1 && name == "holdfast";
     VARIABLES.into_iter().any(has_variable)
         || ancestors
@@ -75,28 +75,37 @@ fn read_stat(stat: &str) -> Option<(String, u32)> {
 mod tests {
     use super::*;
 
-    fn judged(variable: &str, ancestors: &[(u32, &str)]) -> bool {
+    fn is_detected(variable: &str, ancestors: &[(u32, &str)]) -> bool {
         let ancestors: Vec<_> = ancestors
             .iter()
             .map(|(pid, name)| (*pid, (*name).to_owned()))
             .collect();
-        judge(|name| name == variable, &ancestors)
+        detect_supervisor(|name| name == variable, &ancestors)
     }
 
     #[test]
-    fn a_service_and_a_container_are_started_again_and_a_shells_child_is_not() {
-        assert!(judged("INVOCATION_ID", &[(70, "holdfast"), (1, "systemd")]));
-        assert!(judged("", &[(71, "holdfast"), (70, "holdfast"), (60, "runsv")]));
-        assert!(judged("", &[(7, "holdfast"), (1, "holdfast")]), "a container");
-        assert!(!judged("", &[(70, "holdfast"), (60, "bash"), (1, "systemd")]));
+    fn services_and_containers_are_supervised_but_shell_children_are_not() {
+        assert!(is_detected("INVOCATION_ID", &[(70, "holdfast"), (1, "systemd")]));
+        assert!(is_detected(
+            "",
+            &[(71, "holdfast"), (70, "holdfast"), (60, "runsv")]
+        ));
         assert!(
-            !judged("", &[(70, "holdfast"), (1, "systemd")]),
+            is_detected("", &[(7, "holdfast"), (1, "holdfast")]),
+            "a container"
+        );
+        assert!(!is_detected(
+            "",
+            &[(70, "holdfast"), (60, "bash"), (1, "systemd")]
+        ));
+        assert!(
+            !is_detected("", &[(70, "holdfast"), (1, "systemd")]),
             "its shell has gone"
         );
     }
 
     #[test]
-    fn a_name_may_hold_anything() {
+    fn process_name_may_contain_parentheses() {
         assert_eq!(read_stat("17 (a) (b) S 4 17 17 0"), Some(("a) (b".to_owned(), 4)));
         assert_eq!(read_stat("17"), None);
         assert!(!ancestors().is_empty());

@@ -1,8 +1,8 @@
 //! Tracks the progress of the daemon's essential threads, to detect stalls and hangs.
 //!
-//! Each such thread holds a [`Pulse`] and calls [`Pulse::beat`] in every iteration of its loop. The health
-//! monitor and the heartbeat thread read these reports. Dropping the handle unregisters the thread, unless
-//! the thread is panicking.
+//! Each such thread holds a [`ProgressReporter`] and calls [`ProgressReporter::beat`] in every iteration of
+//! its loop. The health monitor and the heartbeat thread read these reports. Dropping the handle unregisters
+//! the thread, unless the thread is panicking.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -15,28 +15,28 @@ use holdfast_cluster::liveness::Health;
 const LOG_TARGET: &str = "holdfast::io::pulse";
 
 /// Maximum number of monitored threads. This covers all shards and a few other threads.
-const MAX_PULSES: usize = 512;
+const MAX_MONITORED_THREADS: usize = 512;
 /// The daemon needs a restart if a thread makes no progress for this long. The limit is high because a disk
 /// may block the table's thread for several seconds.
-const DEAD: Duration = Duration::from_secs(20);
-/// After this long, a hung control-plane thread also stops the heartbeats, so that the parent process kills a daemon that no service manager has
-/// restarted.
-const DEAD_FOR_PARENT: Duration = Duration::from_secs(60);
+const RESTART_TIMEOUT: Duration = Duration::from_secs(20);
+/// After this long, a hung control-plane thread also stops the heartbeats, so that the parent process kills a
+/// daemon that no service manager has restarted.
+const PARENT_KILL_TIMEOUT: Duration = Duration::from_secs(60);
 /// A pause is stored in one word: its end in milliseconds, and its length in these low bits.
 const LENGTH_BITS: u32 = 20;
 
 /// The progress reports of all monitored threads, and the node health derived from them.
 #[derive(Debug, Default)]
-pub struct Pulses {
-    threads: Mutex<Vec<Arc<Watched>>>,
-    condition: Mutex<Condition>,
+pub struct ThreadProgressRegistry {
+    threads: Mutex<Vec<Arc<MonitoredThread>>>,
+    condition: Mutex<HealthAssessment>,
     /// Start of the current period in which no watch process receives the heartbeats.
     unwatched_since: Mutex<Option<Duration>>,
 }
 
 /// The result of the health monitor's latest check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Condition {
+pub struct HealthAssessment {
     /// Health of this node's threads.
     pub health: Health,
     /// This member can forward, and no other member is known to be healthier. Withdrawing its routes would
@@ -45,7 +45,7 @@ pub struct Condition {
 }
 
 #[derive(Debug)]
-struct Watched {
+struct MonitoredThread {
     name: String,
     limit: Duration,
     /// The node cannot forward packets without this thread.
@@ -59,9 +59,9 @@ struct Watched {
 
 /// The handle with which one thread reports progress. It is cheap enough for a packet thread.
 #[derive(Debug)]
-pub struct Pulse(Arc<Watched>);
+pub struct ProgressReporter(Arc<MonitoredThread>);
 
-impl Pulse {
+impl ProgressReporter {
     /// Records that the thread is making progress.
     pub fn beat(&self, now: Duration) {
         let now = milliseconds(now);
@@ -79,7 +79,7 @@ impl Pulse {
     }
 }
 
-impl Drop for Pulse {
+impl Drop for ProgressReporter {
     fn drop(&mut self) {
         // A panicking thread stays registered, so that it is detected as hung.
         if !std::thread::panicking() {
@@ -88,40 +88,42 @@ impl Drop for Pulse {
     }
 }
 
-impl Pulses {
+impl ThreadProgressRegistry {
     /// Registers a packet thread. The thread is considered hung if it reports no progress for `limit`.
-    pub fn sign_on(&self, name: &str, limit: Duration, now: Duration) -> Pulse {
-        self.watch(name, limit, true, now)
+    pub fn sign_on(&self, name: &str, limit: Duration, now: Duration) -> ProgressReporter {
+        self.register(name, limit, true, now)
     }
 
     /// Like [`Self::sign_on`], but for a control plane thread, which forwarding does not depend on.
-    pub fn sign_on_control(&self, name: &str, limit: Duration, now: Duration) -> Pulse {
-        self.watch(name, limit, false, now)
+    pub fn sign_on_control(&self, name: &str, limit: Duration, now: Duration) -> ProgressReporter {
+        self.register(name, limit, false, now)
     }
 
     /// Returns the name of the thread that has been hung longest, and the time since its last report.
     pub fn late(&self, now: Duration) -> Option<(String, Duration)> {
-        self.latest(now, |_, _| true)
+        self.longest_hung(now, |_, _| true)
     }
 
     /// Like [`Self::late`], but only for hangs that require a restart of the daemon.
     pub fn dead(&self, now: Duration) -> Option<(String, Duration)> {
         let is_spared = self.condition().is_indispensable;
-        self.latest(now, |thread, silent| {
-            silent >= DEAD && (thread.forwards || !is_spared)
+        self.longest_hung(now, |thread, silent| {
+            silent >= RESTART_TIMEOUT && (thread.forwards || !is_spared)
         })
     }
 
     /// Like [`Self::late`], but only for hangs that require withdrawing the node's routes: a hung packet
     /// thread, or a thread for which a restart is long overdue.
     pub fn fatal(&self, now: Duration) -> Option<(String, Duration)> {
-        self.latest(now, |thread, _| thread.forwards)
-            .or_else(|| self.dead(now).filter(|(_, silent)| *silent >= DEAD_FOR_PARENT))
+        self.longest_hung(now, |thread, _| thread.forwards).or_else(|| {
+            self.dead(now)
+                .filter(|(_, silent)| *silent >= PARENT_KILL_TIMEOUT)
+        })
     }
 
     /// The long pauses that have ended since the last call, at most one per thread, in order.
     pub fn take_pauses(&self) -> Vec<Range<Duration>> {
-        let take = |thread: &Arc<Watched>| {
+        let take = |thread: &Arc<MonitoredThread>| {
             let pause = thread.pause.swap(0, Ordering::Relaxed);
             let (end, length) = (pause >> LENGTH_BITS, pause & ((1 << LENGTH_BITS) - 1));
             (pause != 0).then(|| Duration::from_millis(end - length)..Duration::from_millis(end))
@@ -132,12 +134,12 @@ impl Pulses {
     }
 
     /// Returns the health monitor's latest result.
-    pub fn condition(&self) -> Condition {
+    pub fn condition(&self) -> HealthAssessment {
         *lock(&self.condition)
     }
 
     /// Stores the health monitor's latest result.
-    pub fn set_condition(&self, condition: Condition) {
+    pub fn set_condition(&self, condition: HealthAssessment) {
         *lock(&self.condition) = condition;
     }
 
@@ -152,9 +154,9 @@ impl Pulses {
         lock(&self.unwatched_since).map_or(Duration::ZERO, |since| now.saturating_sub(since))
     }
 
-    /// Registers a thread. Threads beyond [`MAX_PULSES`] are not monitored.
-    fn watch(&self, name: &str, limit: Duration, forwards: bool, now: Duration) -> Pulse {
-        let watched = Arc::new(Watched {
+    /// Registers a thread. Threads beyond [`MAX_MONITORED_THREADS`] are not monitored.
+    fn register(&self, name: &str, limit: Duration, forwards: bool, now: Duration) -> ProgressReporter {
+        let watched = Arc::new(MonitoredThread {
             name: name.to_owned(),
             limit,
             forwards,
@@ -163,7 +165,7 @@ impl Pulses {
             over: AtomicBool::new(false),
         });
         let mut all = lock(&self.threads);
-        if all.len() < MAX_PULSES {
+        if all.len() < MAX_MONITORED_THREADS {
             all.push(watched.clone());
         } else {
             tracing::warn!(
@@ -172,17 +174,17 @@ impl Pulses {
                 "too many threads: this thread is not monitored for hangs"
             );
         }
-        Pulse(watched)
+        ProgressReporter(watched)
     }
 
-    fn latest(
+    fn longest_hung(
         &self,
         now: Duration,
-        counts: impl Fn(&Watched, Duration) -> bool,
+        counts: impl Fn(&MonitoredThread, Duration) -> bool,
     ) -> Option<(String, Duration)> {
         let mut all = lock(&self.threads);
         all.retain(|watched| !watched.over.load(Ordering::Relaxed));
-        let silent = |watched: &Arc<Watched>| {
+        let silent = |watched: &Arc<MonitoredThread>| {
             now.saturating_sub(Duration::from_millis(watched.last.load(Ordering::Relaxed)))
         };
         let late = all.iter().map(|watched| (watched, silent(watched)));
@@ -211,8 +213,8 @@ mod tests {
     }
 
     #[test]
-    fn one_late_thread_silences_the_heart() {
-        let pulses = Pulses::default();
+    fn thread_without_progress_is_reported_as_late() {
+        let pulses = ThreadProgressRegistry::default();
         let table = pulses.sign_on("table", LIMIT, at(0));
         let shard = pulses.sign_on("shard-0", LIMIT, at(0));
         table.beat(at(100));
@@ -224,8 +226,8 @@ mod tests {
     }
 
     #[test]
-    fn a_hung_control_thread_takes_the_node_off_the_network_late_and_only_if_it_can_be_spared() {
-        let pulses = Pulses::default();
+    fn hung_control_thread_is_fatal_after_60_s_unless_node_is_indispensable() {
+        let pulses = ThreadProgressRegistry::default();
         let _table = pulses.sign_on_control("table", LIMIT, at(0));
         let shard = pulses.sign_on("shard-0", LIMIT, at(0));
         assert_eq!(pulses.fatal(at(250)), Some(("shard-0".into(), at(250))));
@@ -235,7 +237,7 @@ mod tests {
         assert_eq!(pulses.fatal(at(20_000)), None);
         shard.beat(at(59_900));
         assert_eq!(pulses.fatal(at(60_000)), Some(("table".into(), at(60_000))));
-        pulses.set_condition(Condition {
+        pulses.set_condition(HealthAssessment {
             health: Health::Hung,
             is_indispensable: true,
         });
@@ -244,7 +246,7 @@ mod tests {
 
     #[test]
     fn long_pauses_are_collected_once() {
-        let pulses = Pulses::default();
+        let pulses = ThreadProgressRegistry::default();
         let shard = pulses.sign_on("shard-0", LIMIT, at(1_000));
         for now in [1_149, 1_400, 1_410] {
             shard.beat(at(now));
@@ -254,8 +256,8 @@ mod tests {
     }
 
     #[test]
-    fn a_thread_that_ends_is_signed_off_and_one_that_panics_is_not() {
-        let pulses = Arc::new(Pulses::default());
+    fn thread_is_unregistered_on_exit_but_not_on_panic() {
+        let pulses = Arc::new(ThreadProgressRegistry::default());
         drop(pulses.sign_on("ends", LIMIT, at(0)));
         assert_eq!(pulses.late(at(1000)), None);
         let of_thread = pulses.clone();
@@ -268,8 +270,8 @@ mod tests {
     }
 
     #[test]
-    fn who_replaces_a_thread_that_panicked_signs_it_off() {
-        let pulses = Arc::new(Pulses::default());
+    fn panicked_thread_can_be_unregistered_explicitly() {
+        let pulses = Arc::new(ThreadProgressRegistry::default());
         let pulse = Arc::new(pulses.sign_on("panics", LIMIT, at(0)));
         let of_thread = pulse.clone();
         let ended = std::thread::spawn(move || {

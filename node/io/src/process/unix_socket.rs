@@ -19,7 +19,7 @@ use socket2::{Domain, SockAddr, Socket, Type};
 pub use self::name::{Search, find, find_at_once, listen};
 
 /// Maximum length of the text that accompanies a descriptor.
-const WORDS_MAX: usize = 256;
+const MESSAGE_MAX: usize = 256;
 
 /// Opens a socket that is neither bound nor connected.
 pub fn open() -> io::Result<Socket> {
@@ -38,7 +38,7 @@ pub fn peer(socket: &Socket) -> io::Result<(u32, i32)> {
 }
 
 /// Returns whether this user is trusted as a peer: root and this process's own user are.
-pub fn is_ours(uid: u32) -> bool {
+pub fn is_trusted_user(uid: u32) -> bool {
     is_trusted(uid, geteuid().as_raw())
 }
 
@@ -51,8 +51,7 @@ pub fn send(socket: &Socket, words: &str, descriptor: Option<&File>) -> io::Resu
     let descriptor = descriptor.map(|file| [file.as_raw_fd()]);
     let rights = descriptor.as_ref().map(|one| ControlMessage::ScmRights(one));
     let (words, flags) = ([IoSlice::new(words.as_bytes())], MsgFlags::MSG_NOSIGNAL);
-    again_after_signals(|| sendmsg::<()>(socket.as_raw_fd(), &words, rights.as_slice(), flags, None))
-        .map(drop)
+    retry_on_eintr(|| sendmsg::<()>(socket.as_raw_fd(), &words, rights.as_slice(), flags, None)).map(drop)
 }
 
 /// Receives a message from [`send`].
@@ -61,9 +60,9 @@ pub fn send(socket: &Socket, words: &str, descriptor: Option<&File>) -> io::Resu
 /// `UnexpectedEof` if the peer has closed the connection; ENOBUFS if this process has reached its descriptor
 /// limit.
 pub fn receive(socket: &Socket) -> io::Result<(String, Option<File>)> {
-    let (mut words, mut control) = ([0; WORDS_MAX], nix::cmsg_space!(RawFd));
+    let (mut words, mut control) = ([0; MESSAGE_MAX], nix::cmsg_space!(RawFd));
     let mut descriptors = Vec::new();
-    let length = again_after_signals(|| {
+    let length = retry_on_eintr(|| {
         let (mut into, flags) = ([IoSliceMut::new(&mut words)], MsgFlags::MSG_CMSG_CLOEXEC);
         let message = recvmsg::<()>(socket.as_raw_fd(), &mut into, Some(&mut control), flags)?;
         for control in message.cmsgs()? {
@@ -88,7 +87,7 @@ pub fn receive(socket: &Socket) -> io::Result<(String, Option<File>)> {
 }
 
 /// Retries `call` after EINTR. The kernel does not restart calls on a socket with a timeout; see signal(7).
-fn again_after_signals(mut call: impl FnMut() -> nix::Result<usize>) -> io::Result<usize> {
+fn retry_on_eintr(mut call: impl FnMut() -> nix::Result<usize>) -> io::Result<usize> {
     loop {
         match call() {
             Err(nix::errno::Errno::EINTR) => {}

@@ -4,7 +4,7 @@ use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};
 
 use holdfast_dataplane::DropReason;
-use holdfast_dataplane::ethernet::frame::{Received, Tag};
+use holdfast_dataplane::ethernet::frame::{ReceivedFrame, Tag};
 use holdfast_dataplane::offload::vnet::{VNET_HEADER, VnetHeader};
 use libc::{iovec, mmsghdr, tpacket_auxdata};
 
@@ -21,7 +21,7 @@ const READ_SLOT: usize = 65 * 1024 + 64;
 const WRITE_SLOT: usize = MAX_DATAGRAM + 64;
 
 /// Ancillary data buffer for the VLAN tag and the drop counter, aligned for `cmsghdr`.
-type Control = [u64; 8];
+type AncillaryBuffer = [u64; 8];
 
 /// The buffers of one call. The vectors never grow, so the pointers into them stay valid.
 struct Messages {
@@ -33,7 +33,7 @@ struct Messages {
 /// Receives frames.
 pub(crate) struct Reader {
     messages: Messages,
-    controls: Vec<Control>,
+    controls: Vec<AncillaryBuffer>,
 }
 
 /// Collects frames for one trunk.
@@ -54,7 +54,7 @@ impl Messages {
         }
     }
 
-    fn point(&mut self, at: usize, start: usize, length: usize) {
+    fn set_buffer(&mut self, at: usize, start: usize, length: usize) {
         self.iovecs[at] = iovec {
             iov_base: self.bytes[start..start + length].as_mut_ptr().cast(),
             iov_len: length,
@@ -68,7 +68,7 @@ impl Reader {
     pub(crate) fn new() -> Self {
         Self {
             messages: Messages::new(READ_SLOT),
-            controls: vec![Control::default(); FRAMES],
+            controls: vec![AncillaryBuffer::default(); FRAMES],
         }
     }
 
@@ -79,10 +79,12 @@ impl Reader {
     /// when the link goes down.
     pub(crate) fn receive(&mut self, socket: BorrowedFd<'_>) -> io::Result<usize> {
         for at in 0..FRAMES {
-            self.messages.point(at, at * READ_SLOT, READ_SLOT);
+            self.messages.set_buffer(at, at * READ_SLOT, READ_SLOT);
             let header = &mut self.messages.headers[at].msg_hdr;
-            (header.msg_control, header.msg_controllen) =
-                ((&raw mut self.controls[at]).cast(), size_of::<Control>() as _);
+            (header.msg_control, header.msg_controllen) = (
+                (&raw mut self.controls[at]).cast(),
+                size_of::<AncillaryBuffer>() as _,
+            );
         }
         let headers = self.messages.headers.as_mut_ptr();
         // SAFETY: all headers have just been pointed to buffers of `self`, which is borrowed through the call.
@@ -118,13 +120,13 @@ impl Reader {
     ///
     /// # Errors
     /// The reason why the frame must be dropped.
-    pub(crate) fn frame(&mut self, at: usize) -> Result<Received<'_>, DropReason> {
+    pub(crate) fn frame(&mut self, at: usize) -> Result<ReceivedFrame<'_>, DropReason> {
         let message = &self.messages.headers[at];
         let is_whole = message.msg_hdr.msg_flags & libc::MSG_TRUNC == 0;
         let length = (message.msg_len as usize).min(READ_SLOT);
         let split = self.messages.bytes[at * READ_SLOT..][..length].split_first_chunk_mut::<VNET_HEADER>();
         let (offload, frame) = split.filter(|_| is_whole).ok_or(DropReason::TrunkOffload)?;
-        Received::new(
+        ReceivedFrame::new(
             &VnetHeader::decode(*offload).ok_or(DropReason::TrunkOffload)?,
             frame,
         )
@@ -134,8 +136,8 @@ impl Reader {
     /// sends for it.
     fn control<T: Copy>(&self, at: usize, wanted: (libc::c_int, libc::c_int)) -> Option<T> {
         let message = &self.messages.headers[at].msg_hdr;
-        // SAFETY: the kernel has written the control messages and their length, the macros stay within that length, and the
-        // value is read unaligned, only if its message is long enough.
+        // SAFETY: the kernel has written the control messages and their length, the macros stay within that
+        // length, and the value is read unaligned, only if its message is long enough.
         unsafe {
             let mut next = libc::CMSG_FIRSTHDR(message);
             while let Some(header) = next.as_ref() {
@@ -172,7 +174,8 @@ impl Writer {
     /// Adds the frame in [`Self::slot`].
     pub(crate) fn push(&mut self, length: usize) {
         self.messages.bytes[self.used..][..VNET_HEADER].fill(0);
-        self.messages.point(self.frames, self.used, VNET_HEADER + length);
+        self.messages
+            .set_buffer(self.frames, self.used, VNET_HEADER + length);
         self.frames += 1;
         self.used += VNET_HEADER + length;
     }
@@ -188,7 +191,8 @@ impl Writer {
         let (frames, mut at) = (self.clear(), 0);
         while at < frames {
             let headers = self.messages.headers[at..].as_mut_ptr();
-            // SAFETY: `push` has pointed the first `frames` headers to buffers of `self`, which is borrowed through the call.
+            // SAFETY: `push` has pointed the first `frames` headers to buffers of `self`, which is borrowed
+            // through the call.
             let sent = unsafe {
                 libc::sendmmsg(
                     socket.as_raw_fd(),

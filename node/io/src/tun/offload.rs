@@ -77,7 +77,7 @@ mod tests {
 
     /// Negotiates with a mock kernel that supports `features`. Returns the result and the requested feature
     /// sets.
-    fn asked(wanted: bool, header: bool, features: c_uint) -> (Offload, Vec<c_uint>) {
+    fn negotiate_with_mock(wanted: bool, header: bool, features: c_uint) -> (Offload, Vec<c_uint>) {
         let asked = RefCell::new(Vec::new());
         let offload = negotiate(wanted, header, |all| {
             asked.borrow_mut().push(all);
@@ -92,23 +92,32 @@ mod tests {
     }
 
     #[test]
-    fn as_much_as_the_kernel_has() {
+    fn negotiation_enables_all_offloads_that_the_kernel_supports() {
         let offload = |header, tcp, udp| Offload {
             header,
             tcp,
             udp,
             lacks: [header, tcp, udp].iter().filter(|has| !**has).count() as u8,
         };
-        assert_eq!(asked(true, true, 0x6f), (offload(true, true, true), vec![0x6f]));
         assert_eq!(
-            asked(true, true, 0x1f),
+            negotiate_with_mock(true, true, 0x6f),
+            (offload(true, true, true), vec![0x6f])
+        );
+        assert_eq!(
+            negotiate_with_mock(true, true, 0x1f),
             (offload(true, true, false), vec![0x6f, 0x0f])
         );
         assert_eq!(
-            asked(true, true, 0),
+            negotiate_with_mock(true, true, 0),
             (offload(true, false, false), vec![0x6f, 0x0f])
         );
-        assert_eq!(asked(true, false, 0x6f), (offload(false, false, false), vec![]));
-        assert_eq!(asked(false, false, 0x6f), (Offload::default(), vec![]));
+        assert_eq!(
+            negotiate_with_mock(true, false, 0x6f),
+            (offload(false, false, false), vec![])
+        );
+        assert_eq!(
+            negotiate_with_mock(false, false, 0x6f),
+            (Offload::default(), vec![])
+        );
     }
 }

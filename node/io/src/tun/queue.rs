@@ -5,7 +5,7 @@ use std::io::IoSlice;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use holdfast_dataplane::offload::VnetHeader;
-use holdfast_dataplane::offload::coalesce::{Joined, MAX_RUN};
+use holdfast_dataplane::offload::coalesce::{CoalescedPacket, MAX_RUN};
 use holdfast_dataplane::offload::vnet::VNET_HEADER;
 use nix::errno::Errno;
 use nix::sys::uio::writev;
@@ -77,7 +77,7 @@ impl TunQueue {
     ///
     /// # Errors
     /// See [`TunQueue::write`].
-    pub(crate) fn write_joined(&self, large: &Joined<'_>, octets: &[u8]) -> nix::Result<()> {
+    pub(crate) fn write_coalesced(&self, large: &CoalescedPacket<'_>, octets: &[u8]) -> nix::Result<()> {
         if let Some(packet) = large.single() {
             return self.write(&octets[packet]);
         }

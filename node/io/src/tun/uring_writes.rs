@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::os::fd::{AsFd, AsRawFd};
 use std::sync::Once;
 
-use holdfast_dataplane::offload::coalesce::{CAPACITY, Joined};
+use holdfast_dataplane::offload::coalesce::{CAPACITY, CoalescedPacket};
 use holdfast_dataplane::offload::vnet::VNET_HEADER;
 use io_uring::{IoUring, opcode, types};
 use libc::iovec;
@@ -19,15 +19,15 @@ use super::TunQueue;
 const LOG_TARGET: &str = "holdfast::io::tun::ring";
 
 /// Maximum writes per system call.
-const WRITES: usize = 64;
+const MAX_WRITES: usize = 64;
 /// Minimum number of writes for which io_uring pays off. Its fixed overhead equals two system calls.
-pub(crate) const LEAST_WRITES: usize = 4;
+pub(crate) const MIN_RING_WRITES: usize = 4;
 /// Maximum system calls for submitting one batch, after which the ring is considered broken.
-const ATTEMPTS: usize = 100;
+const MAX_SUBMIT_ATTEMPTS: usize = 100;
 /// Maximum iovecs per system call: the coalescer's capacity, plus one header per write.
-const PARTS: usize = CAPACITY + WRITES;
+const MAX_IOVECS: usize = CAPACITY + MAX_WRITES;
 
-static SAID: Once = Once::new();
+static UNAVAILABLE_LOGGED: Once = Once::new();
 
 /// An io_uring with its pending writes, for a TUN queue that uses virtio-net headers.
 pub(crate) struct WriteRing {
@@ -58,12 +58,12 @@ impl Write {
 
 /// Numbers of packets that the kernel accepted and rejected. Each segment of a GSO packet is counted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Written {
+pub(crate) struct WriteCounts {
     pub(crate) taken: u64,
     pub(crate) refused: u64,
 }
 
-impl std::ops::AddAssign for Written {
+impl std::ops::AddAssign for WriteCounts {
     fn add_assign(&mut self, other: Self) {
         self.taken += other.taken;
         self.refused += other.refused;
@@ -75,7 +75,7 @@ impl WriteRing {
     pub(crate) fn open() -> Option<Self> {
         Self::new()
             .inspect_err(|error| {
-                SAID.call_once(|| {
+                UNAVAILABLE_LOGGED.call_once(|| {
                     tracing::info!(
                         target: LOG_TARGET,
                         %error,
@@ -90,10 +90,10 @@ impl WriteRing {
 
     fn new() -> io::Result<Self> {
         Ok(Self {
-            ring: IoUring::builder().dontfork().build(WRITES as u32)?,
-            writes: Vec::with_capacity(WRITES),
-            places: Vec::with_capacity(PARTS),
-            vectors: Vec::with_capacity(PARTS),
+            ring: IoUring::builder().dontfork().build(MAX_WRITES as u32)?,
+            writes: Vec::with_capacity(MAX_WRITES),
+            places: Vec::with_capacity(MAX_IOVECS),
+            vectors: Vec::with_capacity(MAX_IOVECS),
             broken: false,
         })
     }
@@ -105,12 +105,12 @@ impl WriteRing {
     }
 
     /// Whether [`WriteRing::write`] must come before `large` is added.
-    pub(crate) fn is_full(&self, large: &Joined<'_>) -> bool {
-        self.writes.len() == WRITES || self.places.len() + large.packets > CAPACITY
+    pub(crate) fn is_full(&self, large: &CoalescedPacket<'_>) -> bool {
+        self.writes.len() == MAX_WRITES || self.places.len() + large.packets > CAPACITY
     }
 
     /// Adds a packet. Its pieces must be in the buffer that is later passed to [`WriteRing::write`].
-    pub(crate) fn add(&mut self, large: &Joined<'_>) {
+    pub(crate) fn add(&mut self, large: &CoalescedPacket<'_>) {
         let start = self.places.len();
         self.places.extend(large.pieces());
         self.writes.push(Write {
@@ -121,13 +121,13 @@ impl WriteRing {
     }
 
     /// Writes all added packets, whose pieces are in `octets`.
-    pub(crate) fn write(&mut self, tun: &TunQueue, octets: &[u8]) -> Written {
-        let mut written = Written::default();
+    pub(crate) fn write(&mut self, tun: &TunQueue, octets: &[u8]) -> WriteCounts {
+        let mut written = WriteCounts::default();
         if self.writes.is_empty() {
             return written;
         }
-        self.point(octets);
-        let mut ended = [None; WRITES];
+        self.build_iovecs(octets);
+        let mut ended = [None; MAX_WRITES];
         // Never submit a broken ring again. Its unsubmitted entries point to buffers that are no longer
         // valid.
         if !self.broken {
@@ -141,7 +141,7 @@ impl WriteRing {
                 Some(result) if result != -libc::EOPNOTSUPP => result >= 0,
                 _ => {
                     self.broken = true;
-                    write_alone(tun, &self.vectors[write.vectors(at)])
+                    write_without_ring(tun, &self.vectors[write.vectors(at)])
                 }
             };
             let count = if taken {
@@ -176,7 +176,7 @@ impl WriteRing {
         loop {
             let missing = self.writes.len() - self.ring.completion().len();
             let not_taken = self.ring.submission().len();
-            self.broken = attempts >= ATTEMPTS && not_taken > 0;
+            self.broken = attempts >= MAX_SUBMIT_ATTEMPTS && not_taken > 0;
             if missing == 0 || (self.broken && missing == not_taken) {
                 return;
             }
@@ -188,7 +188,7 @@ impl WriteRing {
     }
 
     /// Builds the iovecs for the header and the pieces of each write, in order.
-    fn point(&mut self, octets: &[u8]) {
+    fn build_iovecs(&mut self, octets: &[u8]) {
         self.vectors.clear();
         for write in &self.writes {
             self.vectors.push(vector(&write.header));
@@ -200,7 +200,7 @@ impl WriteRing {
 }
 
 /// Writes one packet with writev(2) instead of the ring. Returns whether the kernel accepted it.
-fn write_alone(tun: &TunQueue, vectors: &[iovec]) -> bool {
+fn write_without_ring(tun: &TunQueue, vectors: &[iovec]) -> bool {
     // SAFETY: the iovecs point to memory that outlives the call.
     let result = unsafe { libc::writev(tun.as_fd().as_raw_fd(), vectors.as_ptr(), vectors.len() as _) };
     result >= 0
@@ -255,9 +255,9 @@ mod tests {
     }
 
     /// Writes `count` packets through the ring, in as many batches as needed.
-    fn write(ring: &mut WriteRing, tun: &TunQueue, count: usize) -> Written {
+    fn write(ring: &mut WriteRing, tun: &TunQueue, count: usize) -> WriteCounts {
         let (mut octets, mut coalescer) = packets(count);
-        let mut written = Written::default();
+        let mut written = WriteCounts::default();
         while let Some(large) = coalescer.take(&mut octets) {
             if ring.is_full(&large) {
                 written += ring.write(tun, &octets);
@@ -273,10 +273,10 @@ mod tests {
     }
 
     #[test]
-    fn packets_arrive_whole_and_in_order_each_behind_its_header() {
+    fn packets_arrive_intact_and_in_order_with_their_headers() {
         let ((tun, core), mut ring) = (pair(), ring());
-        for count in [1, 5, WRITES, 2 * WRITES + 3] {
-            let expected = Written {
+        for count in [1, 5, MAX_WRITES, 2 * MAX_WRITES + 3] {
+            let expected = WriteCounts {
                 taken: count as u64,
                 refused: 0,
             };
@@ -293,31 +293,31 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_room_is_refused_and_later_packets_are_taken() {
+    fn writes_to_a_full_queue_fail_and_later_writes_succeed() {
         let ((tun, core), mut ring) = (pair(), ring());
         setsockopt(&tun, sockopt::SndBuf, &4096).expect("less is always allowed");
-        let written = write(&mut ring, &tun, WRITES);
+        let written = write(&mut ring, &tun, MAX_WRITES);
         assert!(written.taken > 0 && written.refused > 0, "{written:?}");
-        assert_eq!(written.taken + written.refused, WRITES as u64);
+        assert_eq!(written.taken + written.refused, MAX_WRITES as u64);
         let mut buffer = [0; 1000];
         let arrived = std::iter::from_fn(|| recv(core.as_raw_fd(), &mut buffer, MsgFlags::empty()).ok());
         assert_eq!(arrived.count() as u64, written.taken);
         assert_eq!(write(&mut ring, &tun, 2).taken, 2);
         drop(core);
         assert!(!ring.is_broken());
-        assert_eq!(write(&mut ring, &tun, 5), Written { taken: 0, refused: 5 });
+        assert_eq!(write(&mut ring, &tun, 5), WriteCounts { taken: 0, refused: 5 });
     }
 
     /// Makes every submission fail, as it could when memory is short.
     #[test]
-    fn a_ring_that_fails_for_good_costs_no_packet() {
+    fn permanently_failing_ring_loses_no_packets() {
         let ((tun, core), mut ring) = (pair(), ring());
         let nothing = std::fs::File::open("/dev/null").expect("a file");
         // SAFETY: both descriptors are open, and the ring closes its own as before.
         let replaced = unsafe { libc::dup2(nothing.as_raw_fd(), ring.ring.as_raw_fd()) };
         assert!(replaced >= 0);
-        for count in [WRITES, 2 * WRITES + 3, 5] {
-            let expected = Written {
+        for count in [MAX_WRITES, 2 * MAX_WRITES + 3, 5] {
+            let expected = WriteCounts {
                 taken: count as u64,
                 refused: 0,
             };
@@ -331,13 +331,13 @@ mod tests {
 
     /// Uses a file that does not support RWF_NOWAIT, like TUN queues before Linux 6.4.
     #[test]
-    fn what_the_ring_cannot_write_is_written_without() {
+    fn unsupported_ring_writes_fall_back_to_writev() {
         let file = std::fs::File::options()
             .write(true)
             .open("/proc/thread-self/comm")
             .expect("procfs");
         let (tun, mut ring) = (TunQueue::new(file.into(), Offload::default()), ring());
-        let expected = Written { taken: 5, refused: 0 };
+        let expected = WriteCounts { taken: 5, refused: 0 };
         assert_eq!(write(&mut ring, &tun, 5), expected);
         assert!(ring.is_broken());
         let comm = std::fs::read("/proc/thread-self/comm").expect("procfs");

@@ -12,18 +12,18 @@ use holdfast_dataplane::table::Tunnel;
 /// if one does, its packets are counted as `port`.
 const LACS_MAX: usize = 4096;
 /// Number of sessions per tunnel to search for a sample address.
-const SESSIONS_LOOKED_AT: usize = 4;
+const SESSIONS_SAMPLED: usize = 4;
 
 /// The addresses of connected LACs and of sample subscribers.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Callers {
+pub struct ActiveAddresses {
     /// The local address and the LAC's address of each tunnel.
     pub lacs: BTreeSet<(Option<IpAddr>, IpAddr)>,
     /// One subscriber address for each address family in use.
     pub subscribers: Vec<IpAddr>,
 }
 
-impl Callers {
+impl ActiveAddresses {
     /// Collects the addresses from the forwarding table.
     pub fn of(table: &ForwardingTable) -> Self {
         let mut callers = Self::default();
@@ -44,7 +44,7 @@ impl Callers {
             if of_ipv4.is_some() && of_ipv6.is_some() {
                 continue;
             }
-            for session in table.sessions_of(id).take(SESSIONS_LOOKED_AT) {
+            for session in table.sessions_of(id).take(SESSIONS_SAMPLED) {
                 of_ipv4 = of_ipv4.or(session.address.map(IpAddr::V4));
                 let mut nets = session.routes.iter().filter(|net| net.addr().is_ipv6());
                 of_ipv6 = of_ipv6.or_else(|| nets.find_map(|net| net.hosts().nth(1)));

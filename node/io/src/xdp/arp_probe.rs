@@ -9,7 +9,7 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use super::nic_health::Asked;
+use super::nic_health::ProbeResult;
 use super::ports::Ports;
 use crate::clock;
 
@@ -22,7 +22,7 @@ const REPLIES_NEEDED: u64 = 3;
 const WINDOW: Duration = Duration::from_millis(500);
 const POLL: Duration = Duration::from_millis(2);
 /// The shortest frame without its checksum, in bytes.
-const LEAST_FRAME: usize = 60;
+const MIN_FRAME_LEN: usize = 60;
 const BROADCAST: [u8; 6] = [0xff; 6];
 
 /// An ARP request to a next hop.
@@ -50,7 +50,7 @@ impl Request {
         frame.extend(self.own.octets());
         frame.extend([0; 6]);
         frame.extend(self.next_hop.octets());
-        frame.resize(LEAST_FRAME, 0);
+        frame.resize(MIN_FRAME_LEN, 0);
         frame
     }
 }
@@ -59,9 +59,9 @@ impl Request {
 ///
 /// # Errors
 /// The kernel refused to send the requests.
-pub fn test(ports: &mut Ports, card: u32, requests: &[Request]) -> io::Result<Asked> {
+pub fn test(ports: &mut Ports, card: u32, requests: &[Request]) -> io::Result<ProbeResult> {
     let Some(first) = requests.first() else {
-        return Ok(Asked::NoNextHop);
+        return Ok(ProbeResult::NoNextHop);
     };
     let next_hops = || requests.iter().map(|request| request.next_hop);
     next_hops().for_each(|next_hop| ports.count_answers(next_hop));
@@ -72,11 +72,11 @@ pub fn test(ports: &mut Ports, card: u32, requests: &[Request]) -> io::Result<As
         let until = clock::since_boot() + WINDOW;
         while next_hops().all(|next_hop| ports.answers(next_hop) < REPLIES_NEEDED) {
             if clock::since_boot() >= until {
-                return Asked::Silent(first.next_hop);
+                return ProbeResult::Silent(first.next_hop);
             }
             std::thread::sleep(POLL);
         }
-        Asked::Answered
+        ProbeResult::Answered
     });
     next_hops().for_each(|next_hop| ports.forget_answers(next_hop));
     asked
@@ -114,6 +114,6 @@ mod tests {
         assert_eq!(tagged[..6], [4; 6]);
         assert_eq!(tagged[12..18], [0x81, 0, 1, 44, 8, 6]);
         assert_eq!(tagged[18..46], plain[14..42]);
-        assert_eq!((plain.len(), tagged.len()), (LEAST_FRAME, LEAST_FRAME));
+        assert_eq!((plain.len(), tagged.len()), (MIN_FRAME_LEN, MIN_FRAME_LEN));
     }
 }

@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_is_lost_or_overtaken() {
+    fn items_are_neither_lost_nor_reordered() {
         const ITEMS: usize = WAITING_MAX + 1000;
         let (backlog, taken) = (Backlog::new(), Mutex::new(Vec::new()));
         let take = |item: usize| taken.lock().expect("nobody panics").push(item);

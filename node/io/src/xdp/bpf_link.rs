@@ -15,7 +15,7 @@ const IN_DRIVER: u32 = 4;
 
 /// The attachment of an XDP program to one NIC.
 #[derive(Clone, Debug)]
-pub struct Hook {
+pub struct XdpAttachment {
     /// Index of the interface.
     pub card: u32,
     /// The descriptor of the BPF link.
@@ -24,10 +24,10 @@ pub struct Hook {
     pub is_open: bool,
 }
 
-impl Hook {
+impl XdpAttachment {
     /// Attaches a program. Most drivers reset the link for this.
     pub(super) fn new(card: u32, program: impl AsFd) -> io::Result<Self> {
-        let link = bpf(LINK_CREATE, &[number(&program), card, XDP, IN_DRIVER])?;
+        let link = bpf(LINK_CREATE, &[fd_number(&program), card, XDP, IN_DRIVER])?;
         Ok(Self {
             card,
             // SAFETY: the kernel has just created this descriptor, and nothing else owns it.
@@ -38,17 +38,17 @@ impl Hook {
 
     /// Replaces the program atomically. Of the common drivers, only bnxt_en resets the link for this.
     pub(super) fn switch_to(&self, program: impl AsFd) -> io::Result<()> {
-        bpf(LINK_UPDATE, &[number(&self.link), number(&program)]).map(drop)
+        bpf(LINK_UPDATE, &[fd_number(&self.link), fd_number(&program)]).map(drop)
     }
 
     /// Detaches the program, even if another process holds the descriptor.
     pub(super) fn release(self) {
         // The link may already have been removed with the NIC.
-        let _ = bpf(LINK_DETACH, &[number(&self.link)]);
+        let _ = bpf(LINK_DETACH, &[fd_number(&self.link)]);
     }
 }
 
-fn number(descriptor: &impl AsFd) -> u32 {
+fn fd_number(descriptor: &impl AsFd) -> u32 {
     descriptor.as_fd().as_raw_fd().cast_unsigned()
 }
 

@@ -12,7 +12,8 @@ use crate::netlink::ipsec::Policy;
 /// # Errors
 /// A netlink query failed.
 pub fn find(tun: &str) -> io::Result<Option<String>> {
-    let filtering = ask(libc::NETLINK_NETFILTER, |netlink| netlink.filtering(tun))?.flatten();
+    let filtering =
+        query_if_supported(libc::NETLINK_NETFILTER, |netlink| netlink.find_firewall(tun))?.flatten();
     if let Some(filtering) = filtering {
         return Ok(Some(filtering.to_string()));
     }
@@ -22,14 +23,17 @@ pub fn find(tun: &str) -> io::Result<Option<String>> {
             "an ip rule with uidrange routes the daemon's packets differently from root's".to_owned(),
         ));
     }
-    let policies = ask(libc::NETLINK_XFRM, Netlink::ipsec_policies)?.unwrap_or_default();
+    let policies = query_if_supported(libc::NETLINK_XFRM, Netlink::ipsec_policies)?.unwrap_or_default();
     let is_bypassed = policies.iter().any(Policy::applies_to_plain_traffic);
     Ok(is_bypassed.then(|| "the host has IPsec policies without a mark or an interface ID".to_owned()))
 }
 
 /// Runs a query on a netlink protocol. Returns `None` if the kernel lacks that protocol.
-fn ask<T>(part: libc::c_int, question: impl FnOnce(&mut Netlink) -> io::Result<T>) -> io::Result<Option<T>> {
-    match Netlink::open_to(part) {
+fn query_if_supported<T>(
+    part: libc::c_int,
+    question: impl FnOnce(&mut Netlink) -> io::Result<T>,
+) -> io::Result<Option<T>> {
+    match Netlink::open_protocol(part) {
         Ok(mut netlink) => question(&mut netlink).map(Some),
         Err(error) if error.raw_os_error() == Some(libc::EPROTONOSUPPORT) => Ok(None),
         Err(error) => Err(error),

@@ -11,10 +11,11 @@ const PREFIXES_MAX: usize = 1024;
 
 /// The configured addresses and trunks that determine NIC selection.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Expected {
+pub struct ConfiguredAddresses {
     /// The `[anycast]` neighbours. Their NICs are known even before BGP has installed any route.
     pub routers: Vec<IpAddr>,
-    /// One address of each prefix in `[[lac]] addresses`, and the addresses in `[node] listen`. No host has to answer at them.
+    /// One address of each prefix in `[[lac]] addresses`, and the addresses in `[node] listen`. No host has
+    /// to answer at them.
     pub lac_side: Vec<IpAddr>,
     /// One pool address of each family.
     pub subscribers: Vec<IpAddr>,
@@ -22,7 +23,7 @@ pub struct Expected {
     pub trunks: Vec<String>,
 }
 
-impl Expected {
+impl ConfiguredAddresses {
     /// Extracts the addresses from the configuration.
     pub fn of(config: &Config) -> Self {
         let allowed = config

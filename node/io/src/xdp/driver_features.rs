@@ -27,7 +27,7 @@ const COMMAND_HEADER: usize = 4;
 
 /// Returns whether the driver supports native XDP in its current configuration, or `None` if the kernel does
 /// not report it.
-pub fn runs_programs(interface: u32) -> Option<bool> {
+pub fn supports_native_xdp(interface: u32) -> Option<bool> {
     features(interface).map(|features| features & RUNS_PROGRAMS != 0)
 }
 
@@ -43,7 +43,7 @@ pub fn strips_tags(interface: u32) -> Option<bool> {
     let (mut netlink, family) = open(b"ethtool\0")?;
     let header = attributes(&[(DEVICE, interface.to_ne_bytes().to_vec())]);
     // The answer lists the active features by name.
-    let active = ask(
+    let active = query_attribute(
         &mut netlink,
         (family, GET_OFFLOADS),
         (HEADER | NESTED, &header),
@@ -56,8 +56,8 @@ pub fn strips_tags(interface: u32) -> Option<bool> {
 
 /// A generic netlink socket, and the ID of the family with this name.
 fn open(family: &[u8]) -> Option<(Netlink, u16)> {
-    let mut netlink = Netlink::open_to(libc::NETLINK_GENERIC).ok()?;
-    let id = ask(
+    let mut netlink = Netlink::open_protocol(libc::NETLINK_GENERIC).ok()?;
+    let id = query_attribute(
         &mut netlink,
         (CONTROLLER, GET_FAMILY),
         (FAMILY_NAME, family),
@@ -70,22 +70,22 @@ fn open(family: &[u8]) -> Option<(Netlink, u16)> {
 fn features(interface: u32) -> Option<u64> {
     let (mut netlink, family) = open(b"netdev\0")?;
     let device = (DEVICE, &interface.to_ne_bytes()[..]);
-    let features = ask(&mut netlink, (family, GET_DEVICE), device, XDP_FEATURES).ok()??;
+    let features = query_attribute(&mut netlink, (family, GET_DEVICE), device, XDP_FEATURES).ok()??;
     features.try_into().ok().map(u64::from_ne_bytes)
 }
 
 /// Sends a generic netlink command with one attribute, and returns the attribute `wanted` from the reply.
-fn ask(
+fn query_attribute(
     netlink: &mut Netlink,
     (family, command): (u16, u8),
     (kind, value): (u16, &[u8]),
     wanted: u16,
 ) -> io::Result<Option<Vec<u8>>> {
     let mut question = Request::new(family, 0);
-    question.octets(&[command, 1, 0, 0]);
+    question.push_bytes(&[command, 1, 0, 0]);
     question.attribute(kind, value);
     let mut found = None;
-    netlink.ask_for(question, |_, message| {
+    netlink.request_dump(question, |_, message| {
         let attributes = message.get(COMMAND_HEADER..).unwrap_or_default();
         found = attribute(attributes, wanted).map(<[u8]>::to_vec);
     })?;

@@ -5,25 +5,25 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 
-use super::active_addresses::Callers;
+use super::active_addresses::ActiveAddresses;
 use super::arp_probe::Request;
-use super::configured_addresses::Expected;
+use super::configured_addresses::ConfiguredAddresses;
 use super::neighbours::NextHop;
-use super::nic_selection::{Exit, Side};
-use crate::netlink::{Hop, INTERNET, INTERNET6, Link, Neighbour, Netlink, OwnAddress};
+use super::nic_selection::{EgressInterface, NetworkSide};
+use crate::netlink::{Hop, INTERNET, INTERNET6, InterfaceAddress, Link, Neighbour, Netlink};
 
 /// Maximum number of next hops to probe in one test of a NIC.
 const PROBED_MAX: usize = 4;
 
 /// The host's network configuration at one poll.
 #[derive(Debug)]
-pub struct Surroundings {
+pub struct HostNetwork {
     /// All interfaces.
     pub links: Vec<Link>,
     /// The kernel's neighbour table.
     pub neighbours: Vec<Neighbour>,
     /// The routes to the LACs that have tunnels, and to the internet.
-    pub sides: [Side; 2],
+    pub sides: [NetworkSide; 2],
     /// The interfaces of the routes to the configured LACs and routers.
     pub expected: BTreeSet<u32>,
     /// The gateways of all these routes, and the directly connected LACs with tunnels. Next hops in use come
@@ -31,7 +31,7 @@ pub struct Surroundings {
     pub next_hops: Vec<NextHop>,
     /// Whether a route may depend on the interface on which a packet arrived.
     pub routes_by_interface: bool,
-    addresses: Vec<OwnAddress>,
+    addresses: Vec<InterfaceAddress>,
 }
 
 /// Looks up routes and collects their next hops.
@@ -40,13 +40,13 @@ struct Routes {
     next_hops: Vec<NextHop>,
 }
 
-impl Surroundings {
+impl HostNetwork {
     /// Reads the snapshot from the kernel. Subscribers' packets enter the kernel's routing through the
     /// interface `tun`.
     ///
     /// # Errors
     /// The kernel was too busy to answer.
-    pub fn look(callers: &Callers, expected: &Expected, tun: u32) -> io::Result<Self> {
+    pub fn look(callers: &ActiveAddresses, expected: &ConfiguredAddresses, tun: u32) -> io::Result<Self> {
         let mut routes = Routes {
             netlink: Netlink::open()?,
             next_hops: Vec::new(),
@@ -78,7 +78,7 @@ impl Surroundings {
         } = routes;
         let mut seen = BTreeSet::new();
         next_hops.retain(|next_hop| seen.insert(*next_hop));
-        let side = |name, hops, is_in_use| Side {
+        let side = |name, hops, is_in_use| NetworkSide {
             name,
             hops,
             is_in_use,
@@ -116,7 +116,7 @@ impl Surroundings {
     }
 
     /// Builds the ARP requests that test these egress interfaces.
-    pub fn probes(&self, exits: &[Exit]) -> Vec<Request> {
+    pub fn probes(&self, exits: &[EgressInterface]) -> Vec<Request> {
         let request = |next_hop: &NextHop| {
             let exit = exits.iter().find(|exit| exit.interface == next_hop.interface)?;
             let IpAddr::V4(address) = next_hop.address else {
@@ -141,7 +141,8 @@ impl Surroundings {
             .collect()
     }
 
-    /// An address of the interface, preferably in the next hop's subnet. An unnumbered interface borrows one, as the kernel does.
+    /// An address of the interface, preferably in the next hop's subnet. An unnumbered interface borrows one,
+    /// as the kernel does.
     fn own_address(&self, interface: u32, next_hop: Ipv4Addr) -> Option<Ipv4Addr> {
         let own = self.addresses.iter().filter(|own| !own.net.addr().is_loopback());
         let best = own.min_by_key(|own| (own.interface != interface, !own.net.contains(&next_hop)));

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixDatagram;
 
-use super::{FastPathConfig, Hook, bypass_checks, driver_features, nic_selection};
+use super::{FastPathConfig, XdpAttachment, bypass_checks, driver_features, nic_selection};
 use crate::netlink::{Link, Netlink};
 
 /// Drivers that keep the link up. Any other driver is assumed to reset it.
@@ -23,14 +23,14 @@ pub enum Resets {
 
 /// The interfaces whose link was up before a reset, including bonds, their members and VLANs.
 #[derive(Debug)]
-pub struct Carriers {
+pub struct LinkSnapshot {
     before: BTreeSet<u32>,
     /// The NICs that were reset.
     pub reset: Vec<String>,
 }
 
-impl Carriers {
-    pub(super) fn note() -> Self {
+impl LinkSnapshot {
+    pub(super) fn capture() -> Self {
         let up = links().into_iter().filter(|link| link.has_carrier);
         Self {
             before: up.map(|link| link.index).collect(),
@@ -64,23 +64,24 @@ pub fn on_replace(card: &Link, links: &[Link]) -> bool {
 }
 
 /// Returns whether closing one of these BPF links would reset a NIC's link.
-pub fn on_detach(config: FastPathConfig<'_>, hooks: &[Hook]) -> bool {
+pub fn on_detach(config: FastPathConfig<'_>, hooks: &[XdpAttachment]) -> bool {
     let links = if hooks.is_empty() { Vec::new() } else { links() };
-    hooked(hooks, &links).any(|card| config.simulates_resets || on_attach(card, &links))
+    attached_nics(hooks, &links).any(|card| config.simulates_resets || on_attach(card, &links))
 }
 
 /// Returns whether a starting process may have to reset a link. The check needs no loaded program, so it does
 /// not delay other starts.
 ///
 /// A process that inherits BPF links and selects its NICs automatically attaches nothing at the start.
-pub fn are_due_at_start(config: FastPathConfig<'_>, inherited: &[Hook]) -> bool {
+pub fn are_due_at_start(config: FastPathConfig<'_>, inherited: &[XdpAttachment]) -> bool {
     let links = links();
     let is_candidate = |card: &Link| {
-        let is_nic = nic_selection::below(card.index, &links).is_ok_and(|below| below.index == card.index);
+        let is_nic =
+            nic_selection::underlying_nic(card.index, &links).is_ok_and(|below| below.index == card.index);
         is_nic
             && card.program == 0
             && (config.simulates_resets || on_attach(card, &links))
-            && driver_features::runs_programs(card.index) != Some(false)
+            && driver_features::supports_native_xdp(card.index) != Some(false)
     };
     let mut candidates = links.iter().filter(|card| is_candidate(card));
     let may_attach = match config.interfaces {
@@ -89,17 +90,17 @@ pub fn are_due_at_start(config: FastPathConfig<'_>, inherited: &[Hook]) -> bool 
                 && candidates.next().is_some()
                 && !matches!(bypass_checks::find(config.tun), Ok(Some(_)))
         }
-        named => candidates.any(|card| nic_selection::is_named(card.index, named, &links)),
+        named => candidates.any(|card| nic_selection::is_listed(card.index, named, &links)),
     };
     let is_detached = |card: &Link| {
         !config.interfaces.is_empty()
-            && !nic_selection::is_named(card.index, config.interfaces, &links)
+            && !nic_selection::is_listed(card.index, config.interfaces, &links)
             && (config.simulates_resets || on_attach(card, &links))
     };
-    may_attach || hooked(inherited, &links).any(|card| on_replace(card, &links) || is_detached(card))
+    may_attach || attached_nics(inherited, &links).any(|card| on_replace(card, &links) || is_detached(card))
 }
 
-fn hooked<'a>(hooks: &[Hook], links: &'a [Link]) -> impl Iterator<Item = &'a Link> {
+fn attached_nics<'a>(hooks: &[XdpAttachment], links: &'a [Link]) -> impl Iterator<Item = &'a Link> {
     links
         .iter()
         .filter(|link| hooks.iter().any(|hook| hook.card == link.index))
@@ -113,19 +114,21 @@ fn links() -> Vec<Link> {
 }
 
 fn drivers(card: &Link, links: &[Link]) -> impl Iterator<Item = String> {
-    let ears = nic_selection::ears(card, links);
+    let ears = nic_selection::ingress_interfaces(card, links);
     let physical = links.iter().filter(move |link| ears.contains(&link.index));
     physical.map(|link| driver(&link.name).unwrap_or_default())
 }
 
 /// The driver's name, as `ethtool -i` shows it.
 fn driver(interface: &str) -> Option<String> {
-    /// `ETHTOOL_GDRVINFO`. Its `struct ethtool_drvinfo` has 196 bytes and starts with the command and a name of 32 bytes.
+    /// `ETHTOOL_GDRVINFO`. Its `struct ethtool_drvinfo` has 196 bytes and starts with the command and a name
+    /// of 32 bytes.
     const GET_DRIVER: u32 = 3;
     let mut info = [0_u32; 49];
     info[0] = GET_DRIVER;
     let socket = UnixDatagram::unbound().ok()?;
-    // SAFETY: all zeros is a valid request, and the kernel writes one `struct ethtool_drvinfo` to `info`, which outlives the call.
+    // SAFETY: all zeros is a valid request, and the kernel writes one `struct ethtool_drvinfo` to `info`,
+    // which outlives the call.
     let result = unsafe {
         let mut request: libc::ifreq = std::mem::zeroed();
         for (to, from) in request.ifr_name.iter_mut().zip(interface.bytes()) {

@@ -8,16 +8,16 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use holdfast_dataplane::SessionShared;
-use holdfast_dataplane::counters::FastSlots;
+use holdfast_dataplane::counters::XdpSlots;
 
 use super::program::wait_for_packets;
-use super::{Shared, State, lock};
+use super::{FastPathInner, MapState, lock};
 use crate::clock;
 
 /// Interval for renewing the lease and reclaiming retired slots.
-const RENEWAL: Duration = Duration::from_millis(200);
+const RENEWAL_INTERVAL: Duration = Duration::from_millis(200);
 /// Interval for checking which sessions have sent packets.
-const LOOK: Duration = Duration::from_secs(1);
+const ACTIVITY_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maximum number of waiting sessions to install per round. It bounds how long the session table's thread is
 /// blocked.
@@ -27,11 +27,11 @@ const WAITING_PER_ROUND: usize = 1_024;
 const FREED_PER_LOCK: usize = 256;
 
 /// Indexed by slot pair, so that a scan reads the slots in memory order. This thread keeps its own list,
-/// because holding the [`State`] lock for a long scan would block the session table's thread.
-type Watched = Vec<Option<Watch>>;
+/// because holding the [`MapState`] lock for a long scan would block the session table's thread.
+type ActivityTrackers = Vec<Option<ActivityTracker>>;
 
 /// Detects upstream traffic of the session in one slot pair.
-pub(super) struct Watch {
+pub(super) struct ActivityTracker {
     tunnel: u16,
     shared: Arc<SessionShared>,
     /// The upstream packet counter. `seen` is its value at the last poll.
@@ -39,8 +39,8 @@ pub(super) struct Watch {
     seen: u64,
 }
 
-impl Watch {
-    pub(super) fn new(tunnel: u16, shared: Arc<SessionShared>, slots: FastSlots) -> Self {
+impl ActivityTracker {
+    pub(super) fn new(tunnel: u16, shared: Arc<SessionShared>, slots: XdpSlots) -> Self {
         Self {
             tunnel,
             shared,
@@ -51,7 +51,7 @@ impl Watch {
 
     /// If the subscriber has sent packets since the last poll, updates the session's receive time and returns
     /// its tunnel.
-    fn look(&mut self, now_ms: u64) -> Option<u16> {
+    fn poll(&mut self, now_ms: u64) -> Option<u16> {
         let packets = self.packets.load(Relaxed);
         (std::mem::replace(&mut self.seen, packets) != packets).then(|| {
             self.shared.note_received(now_ms);
@@ -61,41 +61,41 @@ impl Watch {
 }
 
 /// Runs the maintenance loop until the fast path is dropped.
-pub(super) fn run(seen: &Weak<Shared>) {
-    let (mut looked, mut watched) = (Duration::ZERO, Watched::new());
+pub(super) fn run(seen: &Weak<FastPathInner>) {
+    let (mut looked, mut watched) = (Duration::ZERO, ActivityTrackers::new());
     let mut last_known_uses = 0;
     while let Some(shared) = seen.upgrade() {
         let state = shared.state.get().expect("it is loaded before");
         shared.renew();
-        leave_out_traced(&shared, &mut lock(state));
-        take_back(state, &mut watched);
-        take_waiting(&mut lock(state));
+        exclude_traced_sessions(&shared, &mut lock(state));
+        reclaim_retired(state, &mut watched);
+        install_waiting_sessions(&mut lock(state));
         // The kernel has forgotten a next hop, whose MAC address may have changed: the next poll resolves it.
         let uses = lock(state).kernel.last_known_uses();
         if std::mem::replace(&mut last_known_uses, uses) != uses {
             shared.wake();
         }
         let now = clock::since_boot();
-        if now >= looked + LOOK {
+        if now >= looked + ACTIVITY_POLL_INTERVAL {
             looked = now;
-            note_senders(state, &mut watched, now.as_millis() as u64);
+            record_activity(state, &mut watched, now.as_millis() as u64);
         }
         drop(shared);
-        std::thread::sleep(RENEWAL);
+        std::thread::sleep(RENEWAL_INTERVAL);
     }
 }
 
-fn leave_out_traced(shared: &Shared, state: &mut State) {
-    let changes = state.plan.leave_out(&shared.tap.chosen());
-    state.carry_out(changes);
+fn exclude_traced_sessions(shared: &FastPathInner, state: &mut MapState) {
+    let changes = state.plan.leave_out(&shared.tap.traced_sessions());
+    state.apply_map_updates(changes);
 }
 
-fn take_waiting(state: &mut State) {
+fn install_waiting_sessions(state: &mut MapState) {
     let changes = state.plan.take_waiting(WAITING_PER_ROUND);
-    state.carry_out(changes);
+    state.apply_map_updates(changes);
 }
 
-fn take_back(state: &Mutex<State>, watched: &mut Watched) {
+fn reclaim_retired(state: &Mutex<MapState>, watched: &mut ActivityTrackers) {
     let pairs = std::mem::take(&mut lock(state).retired);
     // Take `written` second, so that every retired pair is known to the list.
     let written = std::mem::take(&mut lock(state).written);
@@ -107,7 +107,7 @@ fn take_back(state: &Mutex<State>, watched: &mut Watched) {
         .iter()
         .map(|(pair, _)| watched[*pair as usize].take())
         .collect();
-    note_senders(state, &mut retired, clock::since_boot().as_millis() as u64);
+    record_activity(state, &mut retired, clock::since_boot().as_millis() as u64);
     let lists = std::mem::take(&mut lock(state).retired_lists);
     if pairs.is_empty() && lists.is_empty() {
         return;
@@ -129,11 +129,11 @@ fn take_back(state: &Mutex<State>, watched: &mut Watched) {
 
 /// Updates the receive times of the sessions and tunnels with fast-path traffic, which the packet threads
 /// never see.
-fn note_senders(state: &Mutex<State>, watched: &mut Watched, now_ms: u64) {
+fn record_activity(state: &Mutex<MapState>, watched: &mut ActivityTrackers, now_ms: u64) {
     let tunnels: BTreeSet<_> = watched
         .iter_mut()
         .flatten()
-        .filter_map(|watch| watch.look(now_ms))
+        .filter_map(|watch| watch.poll(now_ms))
         .collect();
     let state = lock(state);
     for tunnel in tunnels.into_iter().filter_map(|id| state.plan.table().tunnel(id)) {

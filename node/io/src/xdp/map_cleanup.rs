@@ -25,7 +25,8 @@ const PREFIX4_KEY_BYTES: u32 = 8;
 const BATCH: usize = 512;
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// Empties maps that no program uses any more, with CPU time that nothing else needs. A failure only leaves the work to the kernel.
+/// Empties maps that no program uses any more, with CPU time that nothing else needs. A failure only leaves
+/// the work to the kernel.
 pub fn dispose_of(maps: Vec<Arc<File>>) {
     if maps.is_empty() {
         return;

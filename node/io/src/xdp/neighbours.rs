@@ -9,8 +9,8 @@ use std::net::IpAddr;
 
 use aya::maps::{HashMap, MapData};
 
-use super::host_network::Surroundings;
-use super::program::{FastError, Kernel, refused};
+use super::host_network::HostNetwork;
+use super::program::{FastPathError, XdpProgram, load_error};
 use crate::netlink::{Neighbour, Netlink};
 
 /// Maximum number of neighbours per poll. The map can hold those of two polls (`NEIGHBOURS_MAX` in
@@ -28,7 +28,7 @@ pub struct NextHop {
 type Macs = [[u8; 6]; 2];
 
 /// The BPF map of the last known MAC addresses of next hops.
-pub struct LastKnown {
+pub struct NeighbourCache {
     map: HashMap<MapData, [u8; 20], Macs>,
     copy: Entries,
 }
@@ -63,19 +63,19 @@ impl NextHop {
     }
 }
 
-impl LastKnown {
-    pub fn take(kernel: &mut Kernel) -> Result<Self, FastError> {
+impl NeighbourCache {
+    pub fn take(kernel: &mut XdpProgram) -> Result<Self, FastPathError> {
         let program = kernel.program.as_mut().expect("it has not been taken yet");
         let map = program.take_map("last_known").expect("the object has it");
         Ok(Self {
-            map: map.try_into().map_err(refused)?,
+            map: map.try_into().map_err(load_error)?,
             copy: Entries::default(),
         })
     }
 
     /// Updates the map and triggers resolution for the neighbours on these interfaces. Returns whether all
     /// next hops are resolved.
-    pub fn refresh(&mut self, around: &Surroundings, interfaces: &BTreeSet<u32>) -> bool {
+    pub fn refresh(&mut self, around: &HostNetwork, interfaces: &BTreeSet<u32>) -> bool {
         let is_used = |hop: &NextHop| interfaces.contains(&hop.interface);
         let table: BTreeMap<_, _> = around
             .neighbours

@@ -4,11 +4,11 @@
 use std::net::Ipv4Addr;
 
 /// Consecutive unanswered probes after which a NIC is closed.
-const SILENT_MAX: u32 = 4;
+const UNANSWERED_PROBES_MAX: u32 = 4;
 
 /// The result of one probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Asked {
+pub enum ProbeResult {
     /// A next hop has answered.
     Answered,
     /// No next hop has answered. The address is the first one that was probed.
@@ -23,12 +23,12 @@ pub enum Asked {
 
 /// The ARP probe history of one NIC.
 #[derive(Debug, Default)]
-pub struct Trial {
+pub struct NicHealth {
     /// Unanswered probes since the last answer; `None` before the first answer.
     silent: Option<u32>,
 }
 
-impl Trial {
+impl NicHealth {
     /// Creates the state of a NIC that the previous process was already using.
     pub fn passed() -> Self {
         Self { silent: Some(0) }
@@ -39,20 +39,24 @@ impl Trial {
     ///
     /// # Errors
     /// The reason why the NIC must not be used.
-    pub fn judge(&mut self, asked: &Asked, sends: Option<bool>) -> Result<(), String> {
+    pub fn judge(&mut self, asked: &ProbeResult, sends: Option<bool>) -> Result<(), String> {
         self.silent = match asked {
-            Asked::Answered => Some(0),
-            Asked::Silent(_) => self.silent.map(|silent| silent.saturating_add(1)),
-            Asked::NoNextHop | Asked::NotYet | Asked::Refused(_) => self.silent,
+            ProbeResult::Answered => Some(0),
+            ProbeResult::Silent(_) => self.silent.map(|silent| silent.saturating_add(1)),
+            ProbeResult::NoNextHop | ProbeResult::NotYet | ProbeResult::Refused(_) => self.silent,
         };
         match asked {
-            _ if self.silent.is_some_and(|silent| silent < SILENT_MAX) => Ok(()),
-            Asked::Answered => Ok(()),
-            Asked::Silent(first) => Err(format!("{first} has not answered the ARP probe sent through XDP")),
-            Asked::NotYet => Err("the interface has not been tested yet".to_owned()),
+            _ if self.silent.is_some_and(|silent| silent < UNANSWERED_PROBES_MAX) => Ok(()),
+            ProbeResult::Answered => Ok(()),
+            ProbeResult::Silent(first) => {
+                Err(format!("{first} has not answered the ARP probe sent through XDP"))
+            }
+            ProbeResult::NotYet => Err("the interface has not been tested yet".to_owned()),
             _ if sends == Some(true) => Ok(()),
-            Asked::NoNextHop => Err("cannot test the interface: it has no IPv4 next hop to probe".to_owned()),
-            Asked::Refused(why) => Err(format!("cannot test the interface: {why}")),
+            ProbeResult::NoNextHop => {
+                Err("cannot test the interface: it has no IPv4 next hop to probe".to_owned())
+            }
+            ProbeResult::Refused(why) => Err(format!("cannot test the interface: {why}")),
         }
     }
 }
@@ -62,12 +66,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_nic_is_open_from_the_first_answer_until_several_probes_in_a_row_get_none() {
-        let mut trial = Trial::default();
+    fn nic_is_usable_from_the_first_reply_until_repeated_failures() {
+        let mut trial = NicHealth::default();
         let mut is_open = |is_answered| {
             let asked = match is_answered {
-                1 => Asked::Answered,
-                _ => Asked::Silent(Ipv4Addr::new(10, 0, 0, 1)),
+                1 => ProbeResult::Answered,
+                _ => ProbeResult::Silent(Ipv4Addr::new(10, 0, 0, 1)),
             };
             // The driver's flag does not override a failed probe.
             u8::from(trial.judge(&asked, Some(true)).is_ok())
@@ -80,17 +84,20 @@ mod tests {
 
     #[test]
     fn a_restart_opens_only_the_nics_that_were_open() {
-        let judge = |mut trial: Trial| trial.judge(&Asked::NotYet, Some(true)).is_ok();
-        assert_eq!([Trial::passed(), Trial::default()].map(judge), [true, false]);
+        let judge = |mut trial: NicHealth| trial.judge(&ProbeResult::NotYet, Some(true)).is_ok();
+        assert_eq!(
+            [NicHealth::passed(), NicHealth::default()].map(judge),
+            [true, false]
+        );
     }
 
     #[test]
     fn without_a_probe_the_last_answer_or_the_driver_decides() {
-        for asked in [Asked::NoNextHop, Asked::Refused("no".to_owned())] {
-            let judge = |sends| Trial::default().judge(&asked, sends).is_ok();
+        for asked in [ProbeResult::NoNextHop, ProbeResult::Refused("no".to_owned())] {
+            let judge = |sends| NicHealth::default().judge(&asked, sends).is_ok();
             assert_eq!([Some(true), Some(false), None].map(judge), [true, false, false]);
-            let mut passed = Trial::passed();
-            assert!((0..=SILENT_MAX).all(|_| passed.judge(&asked, None).is_ok()));
+            let mut passed = NicHealth::passed();
+            assert!((0..=UNANSWERED_PROBES_MAX).all(|_| passed.judge(&asked, None).is_ok()));
         }
     }
 }

@@ -9,45 +9,45 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 
-use super::active_addresses::Callers;
-use super::bpf_link::Hook;
-use super::host_network::Surroundings;
+use super::active_addresses::ActiveAddresses;
+use super::bpf_link::XdpAttachment;
+use super::host_network::HostNetwork;
 use super::link_resets::{self, Resets};
-use super::neighbours::LastKnown;
-use super::nic_health::{Asked, Trial};
-use super::nic_selection::{self, Exit};
+use super::neighbours::NeighbourCache;
+use super::nic_health::{NicHealth, ProbeResult};
+use super::nic_selection::{self, EgressInterface};
 use super::ports::{LIKELY_CAUSES, Ports, index_of};
-use super::program::{FastError, in_words};
+use super::program::{FastPathError, format_error_chain};
 use super::trunks::{self, TrunkPorts, UsableTrunk};
-use super::{Expected, FastPathConfig, Standing, arp_probe, bypass_checks, driver_features};
+use super::{ConfiguredAddresses, FastPathConfig, FastPathStatus, arp_probe, bypass_checks, driver_features};
 use crate::netlink::{Bond, Link};
 
 const LOG_TARGET: &str = "holdfast::io::fast::follow";
 
 /// The time between two polls.
-const INTERVAL: Duration = Duration::from_secs(5);
-/// The poll interval while a NIC is closed or a next hop is unresolved, for at most [`SOON_POLLS`] polls.
-const SOON: Duration = Duration::from_secs(1);
-const SOON_POLLS: u32 = 30;
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// The poll interval while a NIC is closed or a next hop is unresolved, for at most [`FAST_POLLS_MAX`] polls.
+const FAST_POLL_INTERVAL: Duration = Duration::from_secs(1);
+const FAST_POLLS_MAX: u32 = 30;
 /// All egress interfaces are closed after this many consecutive polls without an answer from the kernel.
-const BLIND_POLLS: u32 = 3;
+const FAILED_POLLS_MAX: u32 = 3;
 /// The largest MTU at which a frame fits into one buffer. Older drivers refuse a program above it.
-const PLAIN_MTU: u32 = 3000;
+const SINGLE_BUFFER_MTU: u32 = 3000;
 
 /// Keeps the XDP program attached to, and enabled on, the right NICs.
-pub struct Follower {
+pub struct NicMonitor {
     /// The interfaces that the operator has listed. If empty, the routes decide.
     named: Vec<String>,
-    expected: Expected,
+    expected: ConfiguredAddresses,
     tun: String,
     tun_index: u32,
     simulates_resets: bool,
     ports: Ports,
     trunks: TrunkPorts,
-    last_known: LastKnown,
+    last_known: NeighbourCache,
     /// The NICs that have the program.
-    cards: BTreeMap<u32, Card>,
-    refused: BTreeMap<u32, Refusal>,
+    cards: BTreeMap<u32, MonitoredNic>,
+    refused: BTreeMap<u32, AttachFailure>,
     /// The NICs whose links were reset since [`Self::take_reset`].
     reset: Vec<String>,
     /// The error, once the kernel has denied permission to send ARP probes.
@@ -60,16 +60,16 @@ pub struct Follower {
 
 /// A NIC that has the XDP program attached.
 #[derive(Debug, Default)]
-struct Card {
+struct MonitoredNic {
     /// Whether detaching the program would reset the link.
     resets: bool,
-    trial: Trial,
-    exits: BTreeSet<Exit>,
+    trial: NicHealth,
+    exits: BTreeSet<EgressInterface>,
 }
 
 /// A failed attempt to attach the program. It is repeated when these settings change, or after `holdfast reload`.
 #[derive(Debug)]
-struct Refusal {
+struct AttachFailure {
     settings: (u32, Option<Bond>),
     why: String,
 }
@@ -85,19 +85,19 @@ struct Choice {
     why: Option<String>,
 }
 
-impl Follower {
+impl NicMonitor {
     pub fn new(
         config: FastPathConfig<'_>,
         ports: Ports,
         trunks: TrunkPorts,
-        last_known: LastKnown,
-    ) -> Result<Self, FastError> {
-        let inherit = |hook: &Hook| Card {
+        last_known: NeighbourCache,
+    ) -> Result<Self, FastPathError> {
+        let inherit = |hook: &XdpAttachment| MonitoredNic {
             resets: true,
             trial: if hook.is_open {
-                Trial::passed()
+                NicHealth::passed()
             } else {
-                Trial::default()
+                NicHealth::default()
             },
             exits: BTreeSet::new(),
         };
@@ -120,11 +120,11 @@ impl Follower {
     }
 
     /// Polls once. `None` if the kernel was too busy to answer, in which case nothing changes.
-    pub fn look(&mut self, callers: &Callers, resets: Resets) -> Option<Standing> {
+    pub fn look(&mut self, callers: &ActiveAddresses, resets: Resets) -> Option<FastPathStatus> {
         // A starting process cannot wait for the next poll.
         let is_urgent = self.ports.is_inherited() || resets == Resets::Allowed;
-        let attempts = if is_urgent { BLIND_POLLS } else { 1 };
-        let standing = (0..attempts).find_map(|_| self.settle(callers, resets))?;
+        let attempts = if is_urgent { FAILED_POLLS_MAX } else { 1 };
+        let standing = (0..attempts).find_map(|_| self.reconcile(callers, resets))?;
         // Replace the inherited program last, so that the first packet in the new one finds its egress
         // interface open.
         for refusing in self.ports.relieve() {
@@ -134,7 +134,7 @@ impl Follower {
     }
 
     /// Applies a new configuration.
-    pub fn reconfigure(&mut self, expected: Expected) {
+    pub fn reconfigure(&mut self, expected: ConfiguredAddresses) {
         self.expected = expected;
     }
 
@@ -149,8 +149,8 @@ impl Follower {
     }
 
     /// Returns the BPF links of all NICs that have the XDP program.
-    pub fn hooks(&self) -> Vec<Hook> {
-        let with_state = |hook: &Hook| Hook {
+    pub fn hooks(&self) -> Vec<XdpAttachment> {
+        let with_state = |hook: &XdpAttachment| XdpAttachment {
             is_open: self
                 .cards
                 .get(&hook.card)
@@ -173,24 +173,26 @@ impl Follower {
     /// The time until the next poll.
     pub fn pause(&self) -> Duration {
         match self.unsettled {
-            1..SOON_POLLS => SOON,
-            _ => INTERVAL,
+            1..FAST_POLLS_MAX => FAST_POLL_INTERVAL,
+            _ => POLL_INTERVAL,
         }
     }
 
-    fn settle(&mut self, callers: &Callers, resets: Resets) -> Option<Standing> {
-        let around = Surroundings::look(callers, &self.expected, self.tun_index)
-            .and_then(|around| self.obstacle(&around.links).map(|obstacle| (around, obstacle)));
+    fn reconcile(&mut self, callers: &ActiveAddresses, resets: Resets) -> Option<FastPathStatus> {
+        let around = HostNetwork::look(callers, &self.expected, self.tun_index).and_then(|around| {
+            self.bypassed_setting(&around.links)
+                .map(|obstacle| (around, obstacle))
+        });
         self.blind = if around.is_err() { self.blind + 1 } else { 0 };
         let (around, obstacle) = match around {
             Ok(found) => found,
-            Err(_) if self.blind < BLIND_POLLS => return None,
+            Err(_) if self.blind < FAILED_POLLS_MAX => return None,
             Err(error) => {
                 let why = format!("cannot read the network configuration from the kernel: {error}");
                 return Some(self.close_all(why));
             }
         };
-        self.follow_links(&around);
+        self.sync_links(&around);
         if let Some(obstacle) = obstacle {
             return Some(self.close_all(format!(
                 "{obstacle}; the fast path would bypass this (to enable it anyway, list the interfaces in \
@@ -218,7 +220,7 @@ impl Follower {
 
     /// Describes a host setting that the fast path would bypass, if any. An operator who lists the interfaces
     /// accepts the bypass.
-    fn obstacle(&self, links: &[Link]) -> io::Result<Option<String>> {
+    fn bypassed_setting(&self, links: &[Link]) -> io::Result<Option<String>> {
         match self.named.is_empty() {
             true => {
                 Ok(bypass_checks::find(&self.tun)?.or_else(|| nic_selection::shaping(self.tun_index, links)))
@@ -227,8 +229,9 @@ impl Follower {
         }
     }
 
-    /// Forgets NICs that were removed. A starting process also detaches the program from inherited NICs that are no longer listed.
-    fn follow_links(&mut self, around: &Surroundings) {
+    /// Forgets NICs that were removed. A starting process also detaches the program from inherited NICs that
+    /// are no longer listed.
+    fn sync_links(&mut self, around: &HostNetwork) {
         self.refused.retain(|index, _| around.link(*index).is_some());
         let (links, is_inherited) = (&around.links, self.ports.is_inherited());
         for index in self.cards.keys().copied().collect::<Vec<_>>() {
@@ -236,8 +239,9 @@ impl Follower {
                 self.detach(index);
                 continue;
             };
-            if is_inherited && !self.named.is_empty() && !nic_selection::is_named(index, &self.named, links) {
-                if self.resets(link, links) {
+            if is_inherited && !self.named.is_empty() && !nic_selection::is_listed(index, &self.named, links)
+            {
+                if self.attach_resets_link(link, links) {
                     self.reset.push(link.name.clone());
                 }
                 self.detach(index);
@@ -246,22 +250,23 @@ impl Follower {
             if is_inherited && link_resets::on_replace(link, links) {
                 self.reset.push(link.name.clone());
             }
-            let resets = self.resets(link, links);
+            let resets = self.attach_resets_link(link, links);
             self.cards.entry(index).and_modify(|card| card.resets = resets);
         }
     }
 
-    fn resets(&self, card: &Link, links: &[Link]) -> bool {
+    fn attach_resets_link(&self, card: &Link, links: &[Link]) -> bool {
         self.simulates_resets || link_resets::on_attach(card, links)
     }
 
     /// Attaches the XDP program to the selected NICs. Selects again after each attempt, because one failure
     /// can make the program useless on the other NICs.
-    fn attach_all(&mut self, around: &Surroundings, resets: Resets) -> Result<Choice, String> {
+    fn attach_all(&mut self, around: &HostNetwork, resets: Resets) -> Result<Choice, String> {
         loop {
             let choice = self.choose(around)?;
-            let is_allowed = |link: &&Link| resets == Resets::Allowed || !self.resets(link, &around.links);
-            let Some(link) = self.lacking(&choice, around).find(is_allowed) else {
+            let is_allowed =
+                |link: &&Link| resets == Resets::Allowed || !self.attach_resets_link(link, &around.links);
+            let Some(link) = self.unattached_nics(&choice, around).find(is_allowed) else {
                 return Ok(choice);
             };
             self.attach(link, &around.links);
@@ -269,7 +274,11 @@ impl Follower {
     }
 
     /// The chosen NICs that do not have the program.
-    fn lacking<'a>(&self, choice: &Choice, around: &'a Surroundings) -> impl Iterator<Item = &'a Link> {
+    fn unattached_nics<'a>(
+        &self,
+        choice: &Choice,
+        around: &'a HostNetwork,
+    ) -> impl Iterator<Item = &'a Link> {
         let lacking = choice
             .used
             .union(&choice.expected)
@@ -277,18 +286,20 @@ impl Follower {
         lacking.filter_map(|index| around.link(*index))
     }
 
-    fn choose(&self, around: &Surroundings) -> Result<Choice, String> {
-        let (links, unfit) = (&around.links, |card: &Link| self.unfit(card, &around.links));
+    fn choose(&self, around: &HostNetwork) -> Result<Choice, String> {
+        let (links, unfit) = (&around.links, |card: &Link| {
+            self.unusable_reason(card, &around.links)
+        });
         let mut expected = BTreeSet::new();
         if !self.named.is_empty() {
-            let (used, why) = nic_selection::named(&self.named, links, unfit);
+            let (used, why) = nic_selection::listed_nics(&self.named, links, unfit);
             return Ok(Choice { used, expected, why });
         }
         let (used, mut why) = (nic_selection::choose(&around.sides, links, unfit)?, None);
         // An address in `[node] listen` can be on the TUN or on the loopback interface.
         let is_ethernet = |index: &&u32| around.link(**index).is_some_and(|link| link.address.is_some());
         for interface in around.expected.iter().filter(is_ethernet) {
-            match nic_selection::usable(*interface, links, unfit) {
+            match nic_selection::usable_nic(*interface, links, unfit) {
                 Ok(card) => drop(expected.insert(card)),
                 // Once there are tunnels, their routes show which NICs matter.
                 Err(_) if around.sides[0].is_in_use => {}
@@ -299,7 +310,7 @@ impl Follower {
     }
 
     /// Why a NIC cannot be used, as far as that is known without a new attempt.
-    fn unfit(&self, card: &Link, links: &[Link]) -> Option<String> {
+    fn unusable_reason(&self, card: &Link, links: &[Link]) -> Option<String> {
         if let Some(why) = self
             .trunks
             .unfit(card, &self.expected.trunks)
@@ -313,9 +324,9 @@ impl Follower {
         }
         // Other drivers report this feature only while they have a program.
         if (has_ours || card.kind == "veth") && driver_features::sends_redirected(card.index) == Some(false) {
-            return Some(does_not_send(card));
+            return Some(redirect_unsupported_reason(card));
         }
-        if !has_ours && driver_features::runs_programs(card.index) == Some(false) {
+        if !has_ours && driver_features::supports_native_xdp(card.index) == Some(false) {
             return Some(format!(
                 "the driver reports no support for native XDP; {LIKELY_CAUSES}"
             ));
@@ -330,7 +341,7 @@ impl Follower {
 
     /// Tries to attach the XDP program, and records either the NIC or the failure.
     fn attach(&mut self, link: &Link, links: &[Link]) {
-        let resets = self.resets(link, links);
+        let resets = self.attach_resets_link(link, links);
         if resets {
             tracing::info!(
                 target: LOG_TARGET,
@@ -347,28 +358,28 @@ impl Follower {
             self.refused.remove(&link.index);
             self.cards.insert(
                 link.index,
-                Card {
+                MonitoredNic {
                     resets,
-                    ..Card::default()
+                    ..MonitoredNic::default()
                 },
             );
             return;
         };
-        if link.mtu > PLAIN_MTU {
+        if link.mtu > SINGLE_BUFFER_MTU {
             why += &format!(
-                "; the MTU is {}, and some drivers do not support XDP above {PLAIN_MTU}",
+                "; the MTU is {}, and some drivers do not support XDP above {SINGLE_BUFFER_MTU}",
                 link.mtu
             );
         }
         why += "; run \"holdfast reload\" to try again";
         let settings = (link.mtu, link.bond);
-        self.refused.insert(link.index, Refusal { settings, why });
+        self.refused.insert(link.index, AttachFailure { settings, why });
     }
 
     /// Opens every NIC that has the program and passes the test, so that a route can move to it at any time.
-    fn open_all(&mut self, around: &Surroundings, choice: Choice) -> Standing {
+    fn open_all(&mut self, around: &HostNetwork, choice: Choice) -> FastPathStatus {
         let pending: Vec<_> = self
-            .lacking(&choice, around)
+            .unattached_nics(&choice, around)
             .map(|link| link.name.clone())
             .collect();
         let waiting = format!(
@@ -378,7 +389,7 @@ impl Follower {
         let mut why = (!pending.is_empty()).then_some(waiting).or(choice.why);
         if let Some(missing) = around.missing_route().filter(|_| self.named.is_empty()) {
             let why = why.map_or(missing.clone(), |why| format!("{missing}; {why}"));
-            return Standing {
+            return FastPathStatus {
                 pending,
                 ..self.close_all(why)
             };
@@ -387,8 +398,9 @@ impl Follower {
         for index in self.cards.keys().copied().collect::<Vec<_>>() {
             let link = around.link(index).expect("removed NICs have been forgotten");
             // Listing interfaces disables the bypass checks, so unlisted NICs must stay closed.
-            if !self.named.is_empty() && !nic_selection::is_named(index, &self.named, &around.links) {
-                self.set_exits(index, Vec::new()).expect("closing cannot fail");
+            if !self.named.is_empty() && !nic_selection::is_listed(index, &self.named, &around.links) {
+                self.set_egress_interfaces(index, Vec::new())
+                    .expect("closing cannot fail");
                 continue;
             }
             match self.open(link, around) {
@@ -401,11 +413,11 @@ impl Follower {
         if cards.is_empty() {
             why.get_or_insert_with(|| "no subscriber is online".to_owned());
         }
-        Standing { cards, pending, why }
+        FastPathStatus { cards, pending, why }
     }
 
     /// Opens the egress interfaces of a NIC, or closes them and returns the reason.
-    fn open(&mut self, link: &Link, around: &Surroundings) -> Result<(), String> {
+    fn open(&mut self, link: &Link, around: &HostNetwork) -> Result<(), String> {
         if self.has_trunk(link, &around.links) {
             let opened = self.open_trunk(link, &around.links);
             return opened
@@ -413,30 +425,34 @@ impl Follower {
                 .map_err(|why| format!("{}: {why}", link.name));
         }
         self.trunks.close(link.index);
-        let exits = self.usable_exits(link, around);
-        let shown = self.set_exits(link.index, exits.clone().unwrap_or_default());
+        let exits = self.usable_egress_interfaces(link, around);
+        let shown = self.set_egress_interfaces(link.index, exits.clone().unwrap_or_default());
         exits.and(shown).map_err(|why| format!("{}: {why}", link.name))
     }
 
     fn open_trunk(&mut self, link: &Link, links: &[Link]) -> Result<(), String> {
-        self.set_exits(link.index, Vec::new())?;
+        self.set_egress_interfaces(link.index, Vec::new())?;
         self.ports
-            .hear(link.index, nic_selection::ears(link, links), None)?;
-        self.unfit(link, links)
+            .hear(link.index, nic_selection::ingress_interfaces(link, links), None)?;
+        self.unusable_reason(link, links)
             .map_or_else(|| self.trunks.open(link, links), Err)
     }
 
-    fn usable_exits(&mut self, link: &Link, around: &Surroundings) -> Result<Vec<Exit>, String> {
+    fn usable_egress_interfaces(
+        &mut self,
+        link: &Link,
+        around: &HostNetwork,
+    ) -> Result<Vec<EgressInterface>, String> {
         let address = link.address.ok_or("not an Ethernet interface")?;
         self.ports.hear(
             link.index,
-            nic_selection::ears(link, &around.links),
+            nic_selection::ingress_interfaces(link, &around.links),
             Some(address),
         )?;
-        if let Some(why) = self.unfit(link, &around.links) {
+        if let Some(why) = self.unusable_reason(link, &around.links) {
             return Err(why);
         }
-        let mut exits = nic_selection::exits(link.index, &around.links);
+        let mut exits = nic_selection::egress_interfaces(link.index, &around.links);
         if self.named.is_empty() {
             exits.retain(|exit| nic_selection::shaping(exit.interface, &around.links).is_none());
             let asked = self.probe(link.index, &around.probes(&exits));
@@ -450,13 +466,13 @@ impl Follower {
         }
     }
 
-    fn probe(&mut self, card: u32, requests: &[arp_probe::Request]) -> Asked {
+    fn probe(&mut self, card: u32, requests: &[arp_probe::Request]) -> ProbeResult {
         // The previous program would count the replies, and the start must not wait.
         if self.ports.is_inherited() {
-            return Asked::NotYet;
+            return ProbeResult::NotYet;
         }
         if let Some(why) = &self.no_probes {
-            return Asked::Refused(why.clone());
+            return ProbeResult::Refused(why.clone());
         }
         arp_probe::test(&mut self.ports, card, requests).unwrap_or_else(|error| {
             let why = format!("cannot send ARP probes: {error}");
@@ -464,19 +480,19 @@ impl Follower {
                 tracing::info!(target: LOG_TARGET, "fast path: {why}");
                 self.no_probes = Some(why.clone());
             }
-            Asked::Refused(why)
+            ProbeResult::Refused(why)
         })
     }
 
     /// Opens exactly these egress interfaces of a NIC, and closes its others.
-    fn set_exits(&mut self, index: u32, exits: Vec<Exit>) -> Result<(), String> {
+    fn set_egress_interfaces(&mut self, index: u32, exits: Vec<EgressInterface>) -> Result<(), String> {
         let card = self.cards.get_mut(&index).expect("it has the program");
         let exits = BTreeSet::from_iter(exits);
         self.ports.close(card.exits.difference(&exits).copied());
         card.exits.retain(|exit| exits.contains(exit));
         for exit in exits {
             if !card.exits.contains(&exit) {
-                self.ports.open(exit).map_err(in_words)?;
+                self.ports.open(exit).map_err(format_error_chain)?;
                 card.exits.insert(exit);
             }
         }
@@ -484,14 +500,14 @@ impl Follower {
     }
 
     /// Sends all packets to the slow path. The XDP program stays attached.
-    fn close_all(&mut self, why: String) -> Standing {
+    fn close_all(&mut self, why: String) -> FastPathStatus {
         let open = self
             .cards
             .values_mut()
             .flat_map(|card| std::mem::take(&mut card.exits));
         self.ports.close(open.collect::<Vec<_>>());
         self.cards.keys().for_each(|card| self.trunks.close(*card));
-        Standing::off(why)
+        FastPathStatus::off(why)
     }
 
     fn detach(&mut self, index: u32) {
@@ -502,7 +518,7 @@ impl Follower {
     }
 }
 
-fn does_not_send(card: &Link) -> String {
+fn redirect_unsupported_reason(card: &Link) -> String {
     match card.kind.as_str() {
         "veth" => "the veth peer does not accept XDP-redirected frames (enable GRO on the peer: \
                    ethtool -K PEER gro on)"

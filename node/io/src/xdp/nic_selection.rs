@@ -30,7 +30,7 @@ const NOT_SHAPING: &[&str] = &[
 
 /// The routes to one side of the LNS: the LACs or the internet.
 #[derive(Debug)]
-pub struct Side {
+pub struct NetworkSide {
     /// The name used in messages.
     pub name: &'static str,
     /// The next hops of the routes to this side.
@@ -41,7 +41,7 @@ pub struct Side {
 
 /// An egress interface of routes, with the NIC and VLAN on which its frames are sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Exit {
+pub struct EgressInterface {
     /// The interface index.
     pub interface: u32,
     /// The index of the underlying NIC.
@@ -56,7 +56,7 @@ pub struct Exit {
 /// A side has routes, but none through a usable NIC. All packets then take the slow path, so the XDP program
 /// is useless on the other NICs.
 pub fn choose(
-    sides: &[Side],
+    sides: &[NetworkSide],
     links: &[Link],
     unfit: impl Fn(&Link) -> Option<String>,
 ) -> Result<BTreeSet<u32>, String> {
@@ -65,7 +65,7 @@ pub fn choose(
         let (mut why, mut is_served) = (None, false);
         let interfaces: BTreeSet<u32> = side.hops.iter().map(|hop| hop.interface).collect();
         for interface in interfaces {
-            match usable(interface, links, &unfit) {
+            match usable_nic(interface, links, &unfit) {
                 Ok(card) => {
                     cards.insert(card);
                     is_served = true;
@@ -81,7 +81,7 @@ pub fn choose(
 }
 
 /// The NICs below the interfaces that the operator has listed, and the first reason why one of them cannot be used.
-pub fn named(
+pub fn listed_nics(
     names: &[String],
     links: &[Link],
     unfit: impl Fn(&Link) -> Option<String>,
@@ -91,9 +91,9 @@ pub fn named(
         let link = links.iter().find(|link| link.name == *name);
         let card = link.map_or_else(
             || Err(format!("{name}: no such interface")),
-            |link| below(link.index, links),
+            |link| underlying_nic(link.index, links),
         );
-        match card.and_then(|card| fit(card, &unfit)) {
+        match card.and_then(|card| check_nic(card, &unfit)) {
             Ok(card) => {
                 found.insert(card);
                 why = why.or_else(|| unusable_vlan(card, links));
@@ -105,7 +105,7 @@ pub fn named(
 }
 
 /// Whether the operator has listed a NIC or a VLAN on it.
-pub fn is_named(card: u32, names: &[String], links: &[Link]) -> bool {
+pub fn is_listed(card: u32, names: &[String], links: &[Link]) -> bool {
     let mut listed = links.iter().filter(|link| names.contains(&link.name));
     listed.any(|link| link.index == card || link.vlan.is_some() && link.below == Some(card))
 }
@@ -114,19 +114,19 @@ pub fn is_named(card: u32, names: &[String], links: &[Link]) -> bool {
 ///
 /// # Errors
 /// The reason why the fast path cannot send through that interface.
-pub fn usable(
+pub fn usable_nic(
     interface: u32,
     links: &[Link],
     unfit: impl Fn(&Link) -> Option<String>,
 ) -> Result<u32, String> {
-    let card = below(interface, links)?;
+    let card = underlying_nic(interface, links)?;
     if let Some(shaping) = shaping(interface, links) {
         return Err(format!("{shaping}; the fast path would bypass this"));
     }
-    fit(card, unfit)
+    check_nic(card, unfit)
 }
 
-fn fit(card: &Link, unfit: impl Fn(&Link) -> Option<String>) -> Result<u32, String> {
+fn check_nic(card: &Link, unfit: impl Fn(&Link) -> Option<String>) -> Result<u32, String> {
     match unfit(card) {
         Some(why) => Err(format!("{}: {why}", card.name)),
         None => Ok(card.index),
@@ -137,7 +137,7 @@ fn fit(card: &Link, unfit: impl Fn(&Link) -> Option<String>) -> Result<u32, Stri
 ///
 /// # Errors
 /// The XDP program does not support this kind of interface.
-pub fn below(interface: u32, links: &[Link]) -> Result<&Link, String> {
+pub fn underlying_nic(interface: u32, links: &[Link]) -> Result<&Link, String> {
     let find = |index: u32| links.iter().find(|link| link.index == index);
     let Some(link) = find(interface) else {
         return Err("an interface was just removed".to_owned());
@@ -207,27 +207,27 @@ pub fn shaping(interface: u32, links: &[Link]) -> Option<String> {
     }
     let lower = match (link.vlan, link.bond) {
         (Some(_), _) => link.below.into_iter().collect(),
-        (None, Some(_)) => ears(link, links),
+        (None, Some(_)) => ingress_interfaces(link, links),
         (None, None) => Vec::new(),
     };
     lower.into_iter().find_map(|lower| shaping(lower, links))
 }
 
-/// Returns the reason if any VLAN on the NIC is missing from its [`exits`].
+/// Returns the reason if any VLAN on the NIC is missing from its [`egress_interfaces`].
 fn unusable_vlan(card: u32, links: &[Link]) -> Option<String> {
     let mut vlans = links
         .iter()
         .filter(|link| link.vlan.is_some() && link.below == Some(card));
-    vlans.find_map(|vlan| below(vlan.index, links).err())
+    vlans.find_map(|vlan| underlying_nic(vlan.index, links).err())
 }
 
 /// Returns the egress interfaces of a NIC: the NIC itself and its VLANs.
-pub fn exits(card: u32, links: &[Link]) -> Vec<Exit> {
+pub fn egress_interfaces(card: u32, links: &[Link]) -> Vec<EgressInterface> {
     let on_it = links
         .iter()
-        .filter(|link| below(link.index, links).is_ok_and(|below| below.index == card));
+        .filter(|link| underlying_nic(link.index, links).is_ok_and(|below| below.index == card));
     on_it
-        .map(|link| Exit {
+        .map(|link| EgressInterface {
             interface: link.index,
             card,
             vlan: link.vlan.map(|vlan| vlan.id),
@@ -237,7 +237,7 @@ pub fn exits(card: u32, links: &[Link]) -> Vec<Exit> {
 
 /// Returns the interfaces on which the XDP program sees a NIC's frames: the members of a bond, or else the
 /// NIC itself.
-pub fn ears(card: &Link, links: &[Link]) -> Vec<u32> {
+pub fn ingress_interfaces(card: &Link, links: &[Link]) -> Vec<u32> {
     if card.kind != "bond" {
         return vec![card.index];
     }
@@ -300,8 +300,8 @@ mod tests {
         ]
     }
 
-    fn sides(lacs: &[u32], core: &[u32]) -> [Side; 2] {
-        let side = |name, interfaces: &[u32]| Side {
+    fn sides(lacs: &[u32], core: &[u32]) -> [NetworkSide; 2] {
+        let side = |name, interfaces: &[u32]| NetworkSide {
             name,
             is_in_use: true,
             hops: interfaces
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn cards_are_those_below_the_routes_of_both_sides() {
+    fn nics_are_selected_from_the_routes_to_lacs_and_internet() {
         let unfit = |link: &Link| (link.index == 3).then(|| "it is old".to_owned());
         const SHAPED: &str = "a tc qdisc (htb) shapes the traffic of vlan50; the fast path would bypass this";
         type Case<'a> = (&'a [u32], &'a [u32], Result<&'a [u32], &'a str>);
@@ -340,9 +340,9 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_plain_vlan_on_a_card_is_none() {
+    fn only_plain_vlans_directly_on_a_nic_are_supported() {
         let links = links();
-        let why = |interface: u32| below(interface, &links).expect_err("it cannot");
+        let why = |interface: u32| underlying_nic(interface, &links).expect_err("it cannot");
         assert_eq!(why(7), "vlan21: stacked VLANs (QinQ) are not supported");
         assert_eq!(
             why(8),
@@ -350,7 +350,7 @@ mod tests {
         );
         assert_eq!(why(9), "vlan40: VLANs on a bridge are not supported");
         assert_eq!(why(99), "an interface was just removed");
-        let exits: Vec<_> = exits(2, &links)
+        let exits: Vec<_> = egress_interfaces(2, &links)
             .iter()
             .map(|exit| (exit.interface, exit.vlan))
             .collect();
@@ -384,7 +384,7 @@ mod tests {
         for (mode, policy, remedies) in cases {
             let links = bonded(mode, policy);
             for (interface, remedy) in [11, 13].into_iter().zip(remedies) {
-                match (below(interface, &links), remedy) {
+                match (underlying_nic(interface, &links), remedy) {
                     (Ok(card), None) => assert_eq!(card.index, 11),
                     (Err(why), Some(remedy)) => assert!(why.ends_with(remedy), "{why}"),
                     (found, _) => panic!("{mode} {policy} {interface}: {found:?}"),
@@ -411,14 +411,14 @@ mod tests {
     #[test]
     fn a_listed_vlan_lists_its_nic() {
         let names = ["vlan10", "bond0"].map(str::to_owned);
-        let listed = [2, 3, 11].map(|card| is_named(card, &names, &links()));
+        let listed = [2, 3, 11].map(|card| is_listed(card, &names, &links()));
         assert_eq!(listed, [true, false, true]);
     }
 
     #[test]
-    fn a_bond_hears_by_its_members() {
+    fn ingress_interfaces_of_a_bond_are_its_members() {
         let links = links();
-        assert_eq!(ears(&links[10], &links), [10]);
-        assert_eq!(ears(&links[1], &links), [2]);
+        assert_eq!(ingress_interfaces(&links[10], &links), [10]);
+        assert_eq!(ingress_interfaces(&links[1], &links), [2]);
     }
 }

@@ -11,9 +11,11 @@ use aya::programs::{ProgramError, ProgramFd, TestRun, TestRunAttrs, TestRunOptio
 use aya::{Ebpf, Pod};
 use nix::net::if_::if_nametoindex;
 
-use super::bpf_link::Hook;
-use super::nic_selection::Exit;
-use super::program::{FastError, Kernel, PROBE, PROGRAM, in_words, refused, wait_for_packets};
+use super::bpf_link::XdpAttachment;
+use super::nic_selection::EgressInterface;
+use super::program::{
+    FastPathError, PROBE, PROGRAM, XdpProgram, format_error_chain, load_error, wait_for_packets,
+};
 
 const LOG_TARGET: &str = "holdfast::io::fast::ports";
 
@@ -21,17 +23,17 @@ const LOG_TARGET: &str = "holdfast::io::fast::ports";
 /// `node/bpf/maps.h`).
 const TICK: Duration = Duration::from_millis(10);
 
-/// How frames leave through an interface. Mirrors `struct exit` of `node/bpf/fast.h`.
+/// How frames leave through an interface. Mirrors `struct egress` of `node/bpf/fast.h`.
 #[derive(Clone, Copy)]
 #[repr(C)]
-struct ExitEntry {
+struct EgressEntry {
     port: u32,
     /// A flag for whether to add a VLAN tag, and the VLAN ID, both in network byte order.
     tag: [u8; 4],
 }
 
 // SAFETY: the type consists of integers without padding, so any bit pattern is valid.
-unsafe impl Pod for ExitEntry {}
+unsafe impl Pod for EgressEntry {}
 
 /// The XDP program's NIC attachments and interface maps. Dropping it detaches the program, unless another
 /// process holds the BPF links.
@@ -39,7 +41,7 @@ pub struct Ports {
     program: Ebpf,
     own: HashMap<MapData, u32, u64>,
     ports: DevMapHash<MapData>,
-    exits: HashMap<MapData, u32, ExitEntry>,
+    exits: HashMap<MapData, u32, EgressEntry>,
     answers: HashMap<MapData, [u8; 4], u64>,
     needs_tun: Array<MapData, u32>,
     attached: BTreeMap<u32, Attached>,
@@ -49,7 +51,7 @@ pub struct Ports {
 
 /// A NIC that has the XDP program attached.
 struct Attached {
-    hook: Hook,
+    hook: XdpAttachment,
     /// The ingress interfaces on which the program sees the NIC's frames. `address` is the NIC's MAC address.
     ears: Vec<u32>,
     address: Option<[u8; 6]>,
@@ -57,7 +59,7 @@ struct Attached {
 
 impl Attached {
     /// The program passes all frames to the kernel until [`Ports::hear`] is called.
-    fn by(hook: Hook) -> Self {
+    fn from_attachment(hook: XdpAttachment) -> Self {
         Self {
             hook,
             ears: Vec::new(),
@@ -69,21 +71,21 @@ impl Attached {
 impl Ports {
     /// Takes the program from `kernel`. The `inherited` BPF links run the previous process's program until
     /// [`Self::relieve`].
-    pub fn take(kernel: &mut Kernel, inherited: Vec<Hook>) -> Result<Self, FastError> {
+    pub fn take(kernel: &mut XdpProgram, inherited: Vec<XdpAttachment>) -> Result<Self, FastPathError> {
         let mut program = kernel.program.take().expect("it has not been taken yet");
         let mut take = |name: &str| program.take_map(name).expect("the object has it");
         let [own, ports, exits, answers]: [Map; 4] = ["own", "ports", "exits", "answers"].map(&mut take);
         Ok(Self {
-            own: own.try_into().map_err(refused)?,
-            ports: ports.try_into().map_err(refused)?,
-            exits: exits.try_into().map_err(refused)?,
-            answers: answers.try_into().map_err(refused)?,
-            needs_tun: take("needs_tun").try_into().map_err(refused)?,
+            own: own.try_into().map_err(load_error)?,
+            ports: ports.try_into().map_err(load_error)?,
+            exits: exits.try_into().map_err(load_error)?,
+            answers: answers.try_into().map_err(load_error)?,
+            needs_tun: take("needs_tun").try_into().map_err(load_error)?,
             program,
             is_inherited: !inherited.is_empty(),
             attached: inherited
                 .into_iter()
-                .map(|hook| (hook.card, Attached::by(hook)))
+                .map(|hook| (hook.card, Attached::from_attachment(hook)))
                 .collect(),
         })
     }
@@ -94,7 +96,7 @@ impl Ports {
     }
 
     /// Returns the BPF links of all NICs, inherited or not.
-    pub fn hooks(&self) -> impl Iterator<Item = &Hook> {
+    pub fn hooks(&self) -> impl Iterator<Item = &XdpAttachment> {
         self.attached.values().map(|attached| &attached.hook)
     }
 
@@ -129,8 +131,8 @@ impl Ports {
     /// # Errors
     /// Why the kernel or the driver refuses.
     pub fn attach(&mut self, card: u32) -> Result<(), String> {
-        let hook = Hook::new(card, self.descriptor()).map_err(why_not)?;
-        self.attached.insert(card, Attached::by(hook));
+        let hook = XdpAttachment::new(card, self.descriptor()).map_err(explain_attach_error)?;
+        self.attached.insert(card, Attached::from_attachment(hook));
         Ok(())
     }
 
@@ -147,20 +149,24 @@ impl Ports {
             return Ok(());
         }
         for gone in attached.ears.iter().filter(|ear| !ears.contains(ear)) {
-            forget(&mut self.own, &mut self.ports, *gone);
+            remove_interface(&mut self.own, &mut self.ports, *gone);
         }
         for ear in &ears {
             match address {
                 Some([a, b, c, d, e, f]) => self
                     .own
                     .insert(ear, u64::from_ne_bytes([a, b, c, d, e, f, 0, 0]), 0)
-                    .map_err(in_words)?,
+                    .map_err(format_error_chain)?,
                 None => _ = self.own.remove(ear),
             }
             // Probes are injected on an ingress interface, because a bond has no receive queues.
-            self.ports.insert(*ear, card, None, 0).map_err(in_words)?;
+            self.ports
+                .insert(*ear, card, None, 0)
+                .map_err(format_error_chain)?;
         }
-        self.ports.insert(card, card, None, 0).map_err(in_words)?;
+        self.ports
+            .insert(card, card, None, 0)
+            .map_err(format_error_chain)?;
         (attached.ears, attached.address) = (ears, address);
         Ok(())
     }
@@ -172,14 +178,14 @@ impl Ports {
         };
         attached.hook.release();
         for ear in attached.ears.into_iter().chain([card]) {
-            forget(&mut self.own, &mut self.ports, ear);
+            remove_interface(&mut self.own, &mut self.ports, ear);
         }
     }
 
     /// Allows the XDP program to send through this interface.
-    pub fn open(&mut self, exit: Exit) -> Result<(), MapError> {
+    pub fn open(&mut self, exit: EgressInterface) -> Result<(), MapError> {
         let [high, low] = exit.vlan.unwrap_or_default().to_be_bytes();
-        let entry = ExitEntry {
+        let entry = EgressEntry {
             port: exit.card,
             tag: [0, u8::from(exit.vlan.is_some()), high, low],
         };
@@ -188,7 +194,7 @@ impl Ports {
 
     /// Stops the XDP program from sending through these interfaces. On return, not even a cached route uses
     /// them.
-    pub fn close(&mut self, exits: impl IntoIterator<Item = Exit>) {
+    pub fn close(&mut self, exits: impl IntoIterator<Item = EgressInterface>) {
         let mut has_closed = false;
         for exit in exits {
             has_closed |= self.exits.remove(&exit.interface).is_ok();
@@ -239,7 +245,7 @@ impl Ports {
             attrs: TestRunAttrs::new().xdp_live_frames(1),
             ..TestRunOptions::default()
         };
-        match self.xdp(PROBE).test_run(options) {
+        match self.program_by_name(PROBE).test_run(options) {
             Ok(_) => Ok(()),
             Err(ProgramError::SyscallError(error)) => Err(error.io_error),
             Err(error) => Err(io::Error::other(error)),
@@ -247,22 +253,22 @@ impl Ports {
     }
 
     fn descriptor(&mut self) -> &ProgramFd {
-        self.xdp(PROGRAM).fd().expect("it is loaded")
+        self.program_by_name(PROGRAM).fd().expect("it is loaded")
     }
 
-    fn xdp(&mut self, name: &str) -> &mut Xdp {
-        xdp(&mut self.program, name)
+    fn program_by_name(&mut self, name: &str) -> &mut Xdp {
+        xdp_program(&mut self.program, name)
     }
 }
 
-pub(super) fn xdp<'a>(program: &'a mut Ebpf, name: &str) -> &'a mut Xdp {
+pub(super) fn xdp_program<'a>(program: &'a mut Ebpf, name: &str) -> &'a mut Xdp {
     let program = program.program_mut(name).expect("the object has it");
     program.try_into().expect("it is one of XDP")
 }
 
 /// Removes an interface from the maps. Errors are ignored, because an entry may have disappeared with its
 /// interface.
-fn forget(own: &mut HashMap<MapData, u32, u64>, ports: &mut DevMapHash<MapData>, ear: u32) {
+fn remove_interface(own: &mut HashMap<MapData, u32, u64>, ports: &mut DevMapHash<MapData>, ear: u32) {
     let _ = (own.remove(&ear), ports.remove(ear));
 }
 
@@ -271,27 +277,27 @@ pub(super) const LIKELY_CAUSES: &str = "either the driver lacks XDP, or LRO, har
                                         queues prevents it (see dmesg and docs/fast-path.md)";
 
 /// Explains why the XDP program could not be attached.
-fn why_not(error: io::Error) -> String {
+fn explain_attach_error(error: io::Error) -> String {
     match error.raw_os_error() {
         Some(libc::EBUSY | libc::EEXIST) => "another XDP program is attached".to_owned(),
         // The kernel does not return the driver's explanation for a BPF link, and drivers use any error code.
         _ => format!(
             "cannot attach the XDP program in native mode: {}; {LIKELY_CAUSES}",
-            in_words(error)
+            format_error_chain(error)
         ),
     }
 }
 
-pub(super) fn index_of(name: &str) -> Result<u32, FastError> {
+pub(super) fn index_of(name: &str) -> Result<u32, FastPathError> {
     let found = if_nametoindex(name);
-    found.map_err(|error| FastError::Interface(name.to_owned(), error.desc().to_owned()))
+    found.map_err(|error| FastPathError::Interface(name.to_owned(), error.desc().to_owned()))
 }
 
 #[cfg(test)]
-impl Kernel {
+impl XdpProgram {
     /// Attaches the program to these interfaces and opens them for sending. An interface named `trunk` is
     /// treated as a trunk.
-    pub fn attach(&mut self, interfaces: &[String]) -> Result<Vec<Hook>, String> {
+    pub fn attach(&mut self, interfaces: &[String]) -> Result<Vec<XdpAttachment>, String> {
         let links = crate::netlink::Netlink::open().and_then(|mut netlink| netlink.links());
         let links = links.map_err(|error| error.to_string())?;
         let mut ports = Ports::take(self, Vec::new()).map_err(|error| error.to_string())?;
@@ -302,7 +308,7 @@ impl Kernel {
                 vec![link.index],
                 link.address.filter(|_| link.name != "trunk"),
             )?;
-            for exit in super::nic_selection::exits(link.index, &links) {
+            for exit in super::nic_selection::egress_interfaces(link.index, &links) {
                 ports.open(exit).map_err(|error| error.to_string())?;
             }
         }

@@ -14,11 +14,14 @@ use aya::programs::Xdp;
 use aya::{Ebpf, EbpfLoader, Pod, include_bytes_aligned};
 use holdfast_cluster::limits::{ADDRESSES_PER_SESSION_MAX, SESSIONS_MAX};
 use holdfast_config::values::networks::ROUTES_MAX;
-use holdfast_dataplane::counters::{FastSlot, FastSlots};
+use holdfast_dataplane::counters::{XdpSlot, XdpSlots};
 use holdfast_dataplane::ledger::CacheLine;
 use holdfast_dataplane::protect::Protected;
-use holdfast_dataplane::rate::FastAggregates;
-use holdfast_dataplane::xdp::{Change, CircuitKey, Ends6, Extras, FlowEntry, List, OUTER6, VERSION_3, Ways};
+use holdfast_dataplane::rate::XdpAggregates;
+use holdfast_dataplane::xdp::{
+    CircuitKey, FlowEntry, FlowEntryPair, Ipv6Endpoints, MapUpdate, OUTER6, RuleList, V3HeaderFields,
+    VERSION_3,
+};
 use ipnet::IpNet;
 
 use super::FastPathConfig;
@@ -67,7 +70,7 @@ const LAST_KNOWN: u32 = ONWARD_TO + 1;
 
 /// The XDP program's packet counters since it was loaded.
 #[derive(Clone, Debug, Default)]
-pub struct Counted {
+pub struct OutcomeCounters {
     /// Packets per outcome, in the order of [`OUTCOMES`].
     pub outcomes: Vec<u64>,
     /// Packets forwarded from subscribers. As on the slow path, tunnel-switched packets are included in both
@@ -77,7 +80,7 @@ pub struct Counted {
     pub down: u64,
 }
 
-impl Counted {
+impl OutcomeCounters {
     /// The packets with this outcome.
     ///
     /// # Panics
@@ -97,21 +100,21 @@ impl Counted {
 struct Raw<T>(T);
 
 // SAFETY: the type consists of integers without padding, so any bit pattern is valid.
-unsafe impl Pod for Raw<Ends6> {}
+unsafe impl Pod for Raw<Ipv6Endpoints> {}
 // SAFETY: the type consists of integers without padding, so any bit pattern is valid.
-unsafe impl Pod for Raw<Extras> {}
+unsafe impl Pod for Raw<V3HeaderFields> {}
 // SAFETY: the type consists of integers without padding, so any bit pattern is valid.
-unsafe impl Pod for Raw<List> {}
+unsafe impl Pod for Raw<RuleList> {}
 
 const LINE_WORDS: usize = size_of::<CacheLine>() / size_of::<u64>();
 
 /// Byte offset of the `traits` flags in a [`FlowEntry`].
 const TRAITS: usize = 28;
-const _: () = assert!(size_of::<FastSlot>() == size_of::<FlowEntry>() && size_of::<FlowEntry>() == 64);
+const _: () = assert!(size_of::<XdpSlot>() == size_of::<FlowEntry>() && size_of::<FlowEntry>() == 64);
 
 /// The reason why the fast path is unavailable.
 #[derive(Debug, thiserror::Error)]
-pub enum FastError {
+pub enum FastPathError {
     /// The kernel rejected the XDP program, or denied permission to load it.
     #[error(
         "cannot load the XDP program: {0} (the fast path requires Linux 6.1 or later, CAP_BPF, CAP_PERFMON \
@@ -126,12 +129,12 @@ pub enum FastError {
     Interface(String, String),
 }
 
-pub(super) fn refused(error: impl std::error::Error) -> FastError {
-    FastError::Load(in_words(error))
+pub(super) fn load_error(error: impl std::error::Error) -> FastPathError {
+    FastPathError::Load(format_error_chain(error))
 }
 
 /// Formats an error with its chain of causes.
-pub(super) fn in_words(error: impl std::error::Error) -> String {
+pub(super) fn format_error_chain(error: impl std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
     while let Some(cause) = source {
@@ -153,25 +156,25 @@ pub struct Maps {
 }
 
 /// The loaded XDP program and its session maps.
-pub struct Kernel {
+pub struct XdpProgram {
     pub(super) maps: Maps,
     /// `None` after [`super::ports::Ports`] has taken the program.
     pub(super) program: Option<Ebpf>,
-    slots: &'static [FastSlot],
-    /// One word for each slot: see [`FastSlots::policed`].
+    slots: &'static [XdpSlot],
+    /// One word for each slot: see [`XdpSlots::policed`].
     policed: &'static [CacheLine],
-    pub(super) aggregates: FastAggregates,
+    pub(super) aggregates: XdpAggregates,
     /// `None` after the rings have been opened.
     pub(super) rings: Option<Rings>,
     memberships: Array<MapData, u32>,
-    ends6: HashMap<MapData, u32, Raw<Ends6>>,
-    extras: HashMap<MapData, u32, Raw<Extras>>,
-    lists: Array<MapData, Raw<List>>,
+    ends6: HashMap<MapData, u32, Raw<Ipv6Endpoints>>,
+    extras: HashMap<MapData, u32, Raw<V3HeaderFields>>,
+    lists: Array<MapData, Raw<RuleList>>,
     list_of: Array<MapData, u32>,
-    by_id: Names,
-    by_address: Names,
-    by_vlan: Names,
-    by_peer: Names<40>,
+    by_id: LookupMap,
+    by_address: LookupMap,
+    by_vlan: LookupMap,
+    by_peer: LookupMap<40>,
     by_prefix4: LpmTrie<MapData, [u8; 4], u32>,
     by_prefix6: LpmTrie<MapData, [u8; 16], u32>,
     regions: Array<MapData, u64>,
@@ -182,20 +185,20 @@ pub struct Kernel {
     outcomes: PerCpuArray<MapData, u64>,
 }
 
-impl Kernel {
+impl XdpProgram {
     /// Loads the XDP program into the kernel.
-    pub fn load(config: FastPathConfig<'_>) -> Result<Self, FastError> {
+    pub fn load(config: FastPathConfig<'_>) -> Result<Self, FastPathError> {
         let port = config.listen.first().map_or(0, SocketAddr::port);
         let port = u16::from_ne_bytes(port.to_be_bytes());
         let tun = index_of(config.tun)?;
         let carries_ethernet = u8::from(!config.trunks().is_empty());
         let pairs = config.capacity.pairs();
-        let mut program = sized(pairs)
+        let mut program = sized_loader(pairs)
             .override_global("carries_ethernet", &carries_ethernet, true)
             .override_global("listen_port", &port, true)
             .override_global("tun", &tun, true)
             .load(OBJECT)
-            .map_err(refused)?;
+            .map_err(load_error)?;
         let mut take = |name: &str| program.take_map(name).expect("the object has it");
         let (ways, ends6, lists, list_of) = (take("ways"), take("ends6"), take("lists"), take("list_of"));
         let (by_id, by_address) = (take("by_id"), take("by_address"));
@@ -216,15 +219,15 @@ impl Kernel {
         let policed_map = take("policed");
         let policed = mapped(&policed_map, 2 * pairs as usize / LINE_WORDS)?;
         let (levels, aggregated, memberships) = (take("levels"), take("aggregated"), take("memberships"));
-        let aggregates = FastAggregates {
-            settings: mapped(&levels, FastAggregates::SETTINGS_LINES)?,
-            counters: mapped(&aggregated, FastAggregates::COUNTERS_LINES)?,
+        let aggregates = XdpAggregates {
+            settings: mapped(&levels, XdpAggregates::SETTINGS_LINES)?,
+            counters: mapped(&aggregated, XdpAggregates::COUNTERS_LINES)?,
         };
         let (rings, readers) = (take("rings"), take("readers"));
         for name in [PROGRAM, PROBE] {
             let loaded = program.program_mut(name).expect("the object has it");
-            let loaded: &mut Xdp = loaded.try_into().map_err(refused)?;
-            loaded.load().map_err(refused)?;
+            let loaded: &mut Xdp = loaded.try_into().map_err(load_error)?;
+            loaded.load().map_err(load_error)?;
         }
         Ok(Self {
             maps,
@@ -232,22 +235,22 @@ impl Kernel {
             policed,
             aggregates,
             rings: Some(Rings::new(rings, &readers)?),
-            memberships: memberships.try_into().map_err(refused)?,
-            ends6: ends6.try_into().map_err(refused)?,
-            extras: extras.try_into().map_err(refused)?,
-            lists: lists.try_into().map_err(refused)?,
-            list_of: list_of.try_into().map_err(refused)?,
-            by_id: by_id.try_into().map_err(refused)?,
-            by_address: by_address.try_into().map_err(refused)?,
-            by_vlan: by_vlan.try_into().map_err(refused)?,
-            by_peer: by_peer.try_into().map_err(refused)?,
-            by_prefix4: by_prefix4.try_into().map_err(refused)?,
-            by_prefix6: by_prefix6.try_into().map_err(refused)?,
-            regions: regions.try_into().map_err(refused)?,
-            protected: protected.try_into().map_err(refused)?,
+            memberships: memberships.try_into().map_err(load_error)?,
+            ends6: ends6.try_into().map_err(load_error)?,
+            extras: extras.try_into().map_err(load_error)?,
+            lists: lists.try_into().map_err(load_error)?,
+            list_of: list_of.try_into().map_err(load_error)?,
+            by_id: by_id.try_into().map_err(load_error)?,
+            by_address: by_address.try_into().map_err(load_error)?,
+            by_vlan: by_vlan.try_into().map_err(load_error)?,
+            by_peer: by_peer.try_into().map_err(load_error)?,
+            by_prefix4: by_prefix4.try_into().map_err(load_error)?,
+            by_prefix6: by_prefix6.try_into().map_err(load_error)?,
+            regions: regions.try_into().map_err(load_error)?,
+            protected: protected.try_into().map_err(load_error)?,
             protected_now: BTreeSet::new(),
-            lease: lease.try_into().map_err(refused)?,
-            outcomes: outcomes.try_into().map_err(refused)?,
+            lease: lease.try_into().map_err(load_error)?,
+            outcomes: outcomes.try_into().map_err(load_error)?,
             program: Some(program),
         })
     }
@@ -258,8 +261,8 @@ impl Kernel {
     }
 
     /// Returns the memory-mapped counters and token buckets of a slot pair.
-    pub fn slots(&self, pair: u32) -> FastSlots {
-        FastSlots {
+    pub fn slots(&self, pair: u32) -> XdpSlots {
+        XdpSlots {
             directions: &self.slots.as_chunks().0[pair as usize],
             policed: self.policed(pair),
         }
@@ -293,11 +296,11 @@ impl Kernel {
     }
 
     /// The outcomes of all packets so far.
-    pub fn counted(&self) -> Counted {
+    pub fn counted(&self) -> OutcomeCounters {
         let mut all: Vec<u64> = (0..DOWN).map(|at| self.counter(at)).collect();
         let [up, down, onward] = [all[FAST as usize], self.counter(DOWN), self.counter(ONWARD_TO)];
         all[FAST as usize] = up + down + onward;
-        Counted {
+        OutcomeCounters {
             up: up + onward,
             down: down + onward,
             outcomes: all,
@@ -305,25 +308,27 @@ impl Kernel {
     }
 
     /// Applies one update to the BPF maps. Retired slots and lists are reclaimed later, by the caller.
-    pub fn carry_out(&mut self, change: &Change) -> Result<(), MapError> {
+    pub fn carry_out(&mut self, change: &MapUpdate) -> Result<(), MapError> {
         match change {
-            Change::Write(ways, _) => self.write(ways),
-            Change::Ids(ids, slot) => name(&mut self.by_id, *ids, *slot),
-            Change::Address(address, slot) => name(&mut self.by_address, address.octets(), *slot),
-            Change::Prefix(IpNet::V4(net), slot) => {
+            MapUpdate::Write(ways, _) => self.write(ways),
+            MapUpdate::Ids(ids, slot) => set_key(&mut self.by_id, *ids, *slot),
+            MapUpdate::Address(address, slot) => set_key(&mut self.by_address, address.octets(), *slot),
+            MapUpdate::Prefix(IpNet::V4(net), slot) => {
                 let key = Key::new(net.prefix_len().into(), net.network().octets());
-                name_prefix(&mut self.by_prefix4, &key, *slot)
+                set_prefix_key(&mut self.by_prefix4, &key, *slot)
             }
-            Change::Prefix(IpNet::V6(net), slot) => {
+            MapUpdate::Prefix(IpNet::V6(net), slot) => {
                 let key = Key::new(net.prefix_len().into(), net.network().octets());
-                name_prefix(&mut self.by_prefix6, &key, *slot)
+                set_prefix_key(&mut self.by_prefix6, &key, *slot)
             }
-            Change::Circuit(CircuitKey::Vlan(key), slot) => name(&mut self.by_vlan, key.to_ne_bytes(), *slot),
-            Change::Circuit(CircuitKey::Peer(key), slot) => name(&mut self.by_peer, *key, *slot),
-            Change::List(at, list) => self.lists.set(*at, Raw(**list), 0),
-            Change::Filters(filters, list) => self.list_of.set(*filters, list, 0),
-            Change::Protected(protected) => self.protect(protected),
-            Change::Retire(..) | Change::RetireList(_) => Ok(()),
+            MapUpdate::Circuit(CircuitKey::Vlan(key), slot) => {
+                set_key(&mut self.by_vlan, key.to_ne_bytes(), *slot)
+            }
+            MapUpdate::Circuit(CircuitKey::Peer(key), slot) => set_key(&mut self.by_peer, *key, *slot),
+            MapUpdate::List(at, list) => self.lists.set(*at, Raw(**list), 0),
+            MapUpdate::Filters(filters, list) => self.list_of.set(*filters, list, 0),
+            MapUpdate::Protected(protected) => self.protect(protected),
+            MapUpdate::Retire(..) | MapUpdate::RetireList(_) => Ok(()),
         }
     }
 
@@ -343,7 +348,7 @@ impl Kernel {
         removed.try_for_each(|removed| self.protected.remove(&key(removed)))
     }
 
-    fn write(&mut self, ways: &Ways) -> Result<(), MapError> {
+    fn write(&mut self, ways: &FlowEntryPair) -> Result<(), MapError> {
         if let Some(ends) = ways.ends {
             self.ends6.insert(ways.pair(), Raw(ends), 0)?;
         }
@@ -370,13 +375,13 @@ impl Kernel {
     #[cfg(test)]
     pub fn try_out(&mut self, interface: &str, packet: &[u8]) -> (u32, Vec<u8>) {
         let program = self.program.as_mut().expect("it has its program");
-        try_out(program, index_of(interface).expect("it is there"), packet)
+        run_on_packet(program, index_of(interface).expect("it is there"), packet)
     }
 }
 
-/// Like [`Kernel::try_out`], for use from a thread other than the one that changes the maps.
+/// Like [`XdpProgram::try_out`], for use from a thread other than the one that changes the maps.
 #[cfg(test)]
-pub(super) fn try_out(program: &mut Ebpf, interface: u32, packet: &[u8]) -> (u32, Vec<u8>) {
+pub(super) fn run_on_packet(program: &mut Ebpf, interface: u32, packet: &[u8]) -> (u32, Vec<u8>) {
     use aya::programs::{TestRun, TestRunOptions};
     // `struct xdp_md`: data, data_end, data_meta, ingress_ifindex, rx_queue_index, egress_ifindex.
     let context = [0, packet.len() as u32, 0, interface, 0, 0]
@@ -389,14 +394,14 @@ pub(super) fn try_out(program: &mut Ebpf, interface: u32, packet: &[u8]) -> (u32
         ctx_in: Some(&context),
         ..TestRunOptions::default()
     };
-    let result = super::ports::xdp(program, PROGRAM).test_run(options);
+    let result = super::ports::xdp_program(program, PROGRAM).test_run(options);
     let result = result.expect("the kernel runs it");
     out.truncate(result.data_size_out as usize);
     (result.return_value, out)
 }
 
 /// Returns a loader that sizes the session maps for `pairs` slot pairs.
-fn sized(pairs: u32) -> EbpfLoader<'static> {
+fn sized_loader(pairs: u32) -> EbpfLoader<'static> {
     // A trie uses memory only for actual entries, so its limit can be the maximum for all sessions.
     let prefixes = (SESSIONS_MAX * (ROUTES_MAX + ADDRESSES_PER_SESSION_MAX)) as u32;
     let sizes: [(&[&str], u32); 3] = [
@@ -416,10 +421,10 @@ fn sized(pairs: u32) -> EbpfLoader<'static> {
     loader
 }
 
-type Names<const BYTES: usize = 4> = HashMap<MapData, [u8; BYTES], u32>;
+type LookupMap<const BYTES: usize = 4> = HashMap<MapData, [u8; BYTES], u32>;
 
-fn name<const BYTES: usize>(
-    names: &mut Names<BYTES>,
+fn set_key<const BYTES: usize>(
+    names: &mut LookupMap<BYTES>,
     key: [u8; BYTES],
     slot: Option<u32>,
 ) -> Result<(), MapError> {
@@ -429,7 +434,7 @@ fn name<const BYTES: usize>(
     }
 }
 
-fn name_prefix<K: Pod>(
+fn set_prefix_key<K: Pod>(
     names: &mut LpmTrie<MapData, K, u32>,
     key: &Key<K>,
     slot: Option<u32>,
@@ -441,24 +446,26 @@ fn name_prefix<K: Pod>(
 }
 
 /// Memory-maps the first `lines` cache lines of an array map for the lifetime of the process.
-pub(super) fn mapped(array: &Map, lines: usize) -> Result<&'static [CacheLine], FastError> {
-    let mapping = Mapping::of(&*descriptor(array)?, lines).map_err(refused)?;
+pub(super) fn mapped(array: &Map, lines: usize) -> Result<&'static [CacheLine], FastPathError> {
+    let mapping = Mapping::of(&*descriptor(array)?, lines).map_err(load_error)?;
     Ok(mapping.for_good())
 }
 
-fn descriptor(map: &Map) -> Result<Arc<File>, FastError> {
+fn descriptor(map: &Map) -> Result<Arc<File>, FastPathError> {
     let (Map::Array(data) | Map::HashMap(data) | Map::LpmTrie(data)) = map else {
         unreachable!("the object has it as one of these kinds");
     };
-    let descriptor = data.fd().as_fd().try_clone_to_owned().map_err(refused)?;
+    let descriptor = data.fd().as_fd().try_clone_to_owned().map_err(load_error)?;
     Ok(Arc::new(descriptor.into()))
 }
 
 /// Memory-maps the flow entries for the lifetime of the process.
-fn map_slots(ways: &File, pairs: u32) -> Result<&'static [FastSlot], FastError> {
-    let lines = Mapping::of(ways, 2 * pairs as usize).map_err(refused)?.for_good();
+fn map_slots(ways: &File, pairs: u32) -> Result<&'static [XdpSlot], FastPathError> {
+    let lines = Mapping::of(ways, 2 * pairs as usize)
+        .map_err(load_error)?
+        .for_good();
     // SAFETY: a slot has the size of a cache line, and its fields are accessed only with atomic operations.
-    Ok(unsafe { std::slice::from_raw_parts(lines.as_ptr().cast::<FastSlot>(), lines.len()) })
+    Ok(unsafe { std::slice::from_raw_parts(lines.as_ptr().cast::<XdpSlot>(), lines.len()) })
 }
 
 /// Waits for an RCU grace period, after which no in-flight packet uses a removed map entry.
@@ -499,7 +506,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "is not an outcome")]
-    fn an_unknown_outcome_does_not_count_as_zero() {
-        Counted::default().of("rate-up");
+    fn unknown_outcome_name_panics() {
+        OutcomeCounters::default().of("rate-up");
     }
 }

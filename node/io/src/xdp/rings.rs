@@ -1,8 +1,8 @@
-//! The rings through which the XDP program hands downstream packets above their rate limit to the packet threads
-//! (`node/bpf/rings.h`).
+//! The rings through which the XDP program hands downstream packets above their rate limit to the packet
+//! threads (`node/bpf/rings.h`).
 //!
-//! Waking a thread costs more than forwarding a packet. While packets keep arriving, a thread therefore promises to poll its
-//! ring, and the program wakes it only for packets that cannot wait.
+//! Waking a thread costs more than forwarding a packet. While packets keep arriving, a thread therefore
+//! promises to poll its ring, and the program wakes it only for packets that cannot wait.
 
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::atomic::AtomicU64;
@@ -13,7 +13,7 @@ use aya::maps::{ArrayOfMaps, Map, MapData, RingBuf};
 use aya_obj::generated::bpf_map_type::BPF_MAP_TYPE_RINGBUF;
 use holdfast_dataplane::ledger::CacheLine;
 
-use super::program::{FastError, mapped, refused};
+use super::program::{FastPathError, load_error, mapped};
 
 /// Maximum number of rings. Additional packet threads get none.
 const RINGS_MAX: usize = 256;
@@ -41,20 +41,21 @@ pub(super) struct Rings {
 }
 
 impl Rings {
-    pub(super) fn new(rings: Map, readers: &Map) -> Result<Self, FastError> {
+    pub(super) fn new(rings: Map, readers: &Map) -> Result<Self, FastPathError> {
         Ok(Self {
-            all: rings.try_into().map_err(refused)?,
+            all: rings.try_into().map_err(load_error)?,
             readers: mapped(readers, RINGS_MAX)?,
         })
     }
 
-    /// Creates a ring for each packet thread, which takes an RCU grace period each. The program uses a ring after its first read.
-    pub(super) fn open(&mut self, threads: usize) -> Result<Vec<Ring>, FastError> {
+    /// Creates a ring for each packet thread, which takes an RCU grace period each. The program uses a ring
+    /// after its first read.
+    pub(super) fn open(&mut self, threads: usize) -> Result<Vec<Ring>, FastPathError> {
         let open = |(number, CacheLine(words)): (u32, &'static CacheLine)| {
             let definition = aya_obj::Map::new_from_params(BPF_MAP_TYPE_RINGBUF as u32, 0, 0, RING_BYTES, 0);
-            let map = MapData::create(definition, "ring", None).map_err(refused)?;
-            let records = RingBuf::try_from(Map::RingBuf(map)).map_err(refused)?;
-            self.all.set(number, &records, 0).map_err(refused)?;
+            let map = MapData::create(definition, "ring", None).map_err(load_error)?;
+            let records = RingBuf::try_from(Map::RingBuf(map)).map_err(load_error)?;
+            self.all.set(number, &records, 0).map_err(load_error)?;
             Ok(Ring {
                 records,
                 polls_until: &words[POLLS_UNTIL],

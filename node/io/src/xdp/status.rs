@@ -4,7 +4,7 @@ use std::fmt;
 
 /// Which NICs the fast path uses, and why it does not use others.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Standing {
+pub struct FastPathStatus {
     /// The NICs through which packets leave. Empty if the fast path is off.
     pub cards: Vec<String>,
     /// The NICs that need the XDP program but do not have it yet, because attaching it resets their links.
@@ -13,7 +13,7 @@ pub struct Standing {
     pub why: Option<String>,
 }
 
-impl Standing {
+impl FastPathStatus {
     pub(super) fn off(why: String) -> Self {
         Self {
             why: Some(why),
@@ -30,7 +30,7 @@ impl Standing {
     }
 }
 
-impl fmt::Display for Standing {
+impl fmt::Display for FastPathStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let cards = self.cards.join(", ");
         match (self.cards.is_empty(), self.why.as_deref()) {

@@ -10,14 +10,14 @@ use std::process::Command;
 use std::sync::Arc;
 
 use etherparse::PacketBuilder;
-use holdfast_dataplane::uplink::Policy;
-use holdfast_dataplane::xdp::{Change, Plan};
+use holdfast_dataplane::uplink::ShardPolicy;
+use holdfast_dataplane::xdp::{MapUpdate, XdpPlanner};
 use holdfast_dataplane::{ForwardingTable, SessionEntry, SessionShared, TableUpdate, TunnelEntry};
 use md5::{Digest, Md5};
 use nix::sched::{CloneFlags, unshare};
 
-use super::program::{Kernel, OBJECT, wait_for_packets};
-use super::{Expected, FastPathConfig, Hook, Succession};
+use super::program::{OBJECT, XdpProgram, wait_for_packets};
+use super::{ConfiguredAddresses, FastPathConfig, RestartHandover, XdpAttachment};
 use crate::samples::entries::tunnel;
 
 mod concurrent_updates;
@@ -39,20 +39,20 @@ const DROP: u32 = 1;
 const PASS: u32 = 2;
 const REDIRECT: u32 = 4;
 const ETHERNET: usize = 14;
-const LEAST_FRAME: usize = 60;
+const MIN_FRAME_LEN: usize = 60;
 /// The MAC address of both local interfaces.
 const OWN: [u8; 6] = [2, 0, 0, 0, 0, 9];
 /// The MAC addresses of the LAC and of the core router.
 const LAC: [u8; 6] = [2, 0, 0, 0, 0, 1];
 const ROUTER: [u8; 6] = [2, 0, 0, 0, 0, 2];
-const POLICY: Policy = Policy {
+const POLICY: ShardPolicy = ShardPolicy {
     shard: 0,
     shards: 1,
     own_address: std::net::Ipv4Addr::new(10, 0, 0, 254),
     has_tun: true,
 };
 
-static NOTHING_EXPECTED: Expected = Expected {
+static NOTHING_EXPECTED: ConfiguredAddresses = ConfiguredAddresses {
     routers: Vec::new(),
     lac_side: Vec::new(),
     subscribers: Vec::new(),
@@ -91,11 +91,11 @@ fn build_network() {
         "{}",
         String::from_utf8_lossy(&built.stderr)
     );
-    ["lac", "isp"].into_iter().for_each(take_redirected);
+    ["lac", "isp"].into_iter().for_each(enable_gro);
 }
 
 /// Enables GRO, without which a veth drops XDP-redirected frames.
-fn take_redirected(interface: &str) {
+fn enable_gro(interface: &str) {
     const ETHTOOL_SGRO: u32 = 0x2c;
     let mut value = [ETHTOOL_SGRO, 1];
     let socket = std::net::UdpSocket::bind("0.0.0.0:0").expect("a socket");
@@ -132,16 +132,16 @@ fn config<'a>(interfaces: &'a [String], listen: &'a [SocketAddr]) -> FastPathCon
 }
 
 /// Test fixture: the XDP program and a slow-path forwarding table, which receive the same updates.
-struct Bed {
-    kernel: Kernel,
-    plan: Plan,
+struct XdpFixture {
+    kernel: XdpProgram,
+    plan: XdpPlanner,
     table: ForwardingTable,
     /// Slot pairs that no map key points to any more.
     retired: Vec<(u32, Arc<SessionShared>)>,
-    _hooks: Vec<Hook>,
+    _hooks: Vec<XdpAttachment>,
 }
 
-impl Bed {
+impl XdpFixture {
     fn new(tunnels: &[TunnelEntry], sessions: &[SessionEntry]) -> Self {
         build_network();
         let mut bed = Self::on(&interfaces());
@@ -154,7 +154,7 @@ impl Bed {
     fn on(interfaces: &[String]) -> Self {
         let listen = [tunnel(4).local.expect("an address")];
         let config = config(interfaces, &listen);
-        let mut kernel = Kernel::load(config).expect("the kernel takes it");
+        let mut kernel = XdpProgram::load(config).expect("the kernel takes it");
         let _hooks = kernel
             .attach(interfaces)
             .expect("a pair of interfaces takes programs");
@@ -162,7 +162,7 @@ impl Bed {
         Self {
             kernel,
             _hooks,
-            plan: Plan::new(&listen, CAPACITY).with_trunks(interfaces),
+            plan: XdpPlanner::new(&listen, CAPACITY).with_trunks(interfaces),
             table: ForwardingTable::new(&listen),
             retired: Vec::new(),
         }
@@ -173,17 +173,19 @@ impl Bed {
         for change in self.plan.apply(update) {
             self.kernel.carry_out(&change).expect("a map");
             match change {
-                Change::Write(ways, shared) => shared.begin_fast(ways.pair(), self.kernel.slots(ways.pair())),
-                Change::Retire(pair, shared) => self.retired.push((pair, shared)),
+                MapUpdate::Write(ways, shared) => {
+                    shared.begin_fast(ways.pair(), self.kernel.slots(ways.pair()))
+                }
+                MapUpdate::Retire(pair, shared) => self.retired.push((pair, shared)),
                 // No test changes filters while a packet is in flight.
-                Change::RetireList(list) => self.plan.free_list(list),
+                MapUpdate::RetireList(list) => self.plan.free_list(list),
                 _ => {}
             }
         }
     }
 
     /// Makes retired slots available for reuse.
-    fn take_back(&mut self) {
+    fn reclaim_slots(&mut self) {
         wait_for_packets();
         for (pair, shared) in self.retired.drain(..) {
             shared.end_fast(pair, self.kernel.slots(pair));

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use aya::maps::{Array, HashMap, MapData};
 
-use super::program::{FastError, Kernel, in_words, refused};
+use super::program::{FastPathError, XdpProgram, format_error_chain, load_error};
 use super::{driver_features, nic_selection};
 use crate::netlink::Link;
 
@@ -39,14 +39,14 @@ pub struct TrunkPorts {
 
 impl TrunkPorts {
     /// Takes the maps from `kernel`.
-    pub fn take(kernel: &mut Kernel, names: &[String]) -> Result<Self, FastError> {
+    pub fn take(kernel: &mut XdpProgram, names: &[String]) -> Result<Self, FastPathError> {
         let program = kernel.program.as_mut().expect("it has not been taken yet");
         let mut take = |name: &str| program.take_map(name).expect("the object has it");
         Ok(Self {
             names: names.to_vec(),
             usable: Vec::new(),
-            trunks: take("trunks").try_into().map_err(refused)?,
-            trunk_of: take("trunk_of").try_into().map_err(refused)?,
+            trunks: take("trunks").try_into().map_err(load_error)?,
+            trunk_of: take("trunk_of").try_into().map_err(load_error)?,
             open: BTreeMap::new(),
         })
     }
@@ -71,7 +71,7 @@ impl TrunkPorts {
         let (number, usable) = number
             .zip(usable)
             .ok_or("the trunk has a fault; see \"holdfast pseudowires\"")?;
-        let ears = nic_selection::ears(card, links);
+        let ears = nic_selection::ingress_interfaces(card, links);
         // With tag stripping, the program would treat a customer's inner tag as the trunk's tag.
         if ears
             .iter()
@@ -92,10 +92,10 @@ impl TrunkPorts {
         }
         self.close(card.index);
         let (entry, ears) = self.open.entry(card.index).or_insert(wanted);
-        self.trunks.set(entry[0], *entry, 0).map_err(in_words)?;
+        self.trunks.set(entry[0], *entry, 0).map_err(format_error_chain)?;
         ears.iter()
             .try_for_each(|ear| self.trunk_of.insert(ear, entry[0], 0))
-            .map_err(in_words)
+            .map_err(format_error_chain)
     }
 
     /// Whether the program forwards the frames of this NIC.

@@ -48,7 +48,7 @@ impl LacProfile {
 
 /// A well-formed SCCRQ from a LAC that may open a tunnel.
 #[derive(Debug)]
-pub struct Candidate {
+pub struct ValidatedSccrq {
     pub sccrq: Sccrq,
     /// The profile of the LAC that sent the SCCRQ.
     pub profile: LacProfile,
@@ -60,7 +60,7 @@ pub struct Candidate {
     pub offers_ecn: bool,
 }
 
-impl Candidate {
+impl ValidatedSccrq {
     /// The tunnel ID that the LAC has assigned.
     pub fn peer_id(&self) -> u32 {
         self.v3
@@ -81,9 +81,9 @@ impl Candidate {
 
 /// A control message with tunnel ID 0.
 #[derive(Debug)]
-pub enum First {
+pub enum InitialMessage {
     /// An SCCRQ from an allowed LAC.
-    Request(Box<Candidate>),
+    Request(Box<ValidatedSccrq>),
     /// A StopCCN from a LAC that has not learnt our tunnel ID yet. Contains the ID that the LAC assigned
     /// (S-26).
     Stop(u32),
@@ -117,15 +117,15 @@ pub enum Rejection {
 ///
 /// # Errors
 /// The message is rejected. The error contains the reply, if there is one.
-pub fn read(
+pub fn parse_initial_message(
     datagram: &[u8],
     local: TunnelId,
     profile: impl Fn(&[u8]) -> Option<LacProfile>,
-) -> Result<First, Rejection> {
+) -> Result<InitialMessage, Rejection> {
     if let Some(opening) = Opening::of(datagram) {
         let known = opening.host_name().and_then(|name| profile(&name));
         if !opening.allows_fallback() || known.as_ref().is_some_and(|profile| profile.allows_v3) {
-            return read_v3(&opening, datagram, local, known);
+            return parse_initial_message_v3(&opening, datagram, local, known);
         }
     }
     let Ok(Packet::Control(packet)) = header::decode(datagram) else {
@@ -147,7 +147,9 @@ pub fn read(
         }
         Ok(Message::Sccrq(sccrq)) => sccrq,
         Ok(Message::StopCcn(stop)) => {
-            let named = stop.assigned_tunnel_id.map(|id| First::Stop(id.get().into()));
+            let named = stop
+                .assigned_tunnel_id
+                .map(|id| InitialMessage::Stop(id.get().into()));
             return named.ok_or(Rejection::Drop("StopCCN without an Assigned Tunnel ID"));
         }
         Ok(_) => return Err(Rejection::Drop("tunnel ID 0 in a message other than SCCRQ")),
@@ -163,9 +165,9 @@ pub fn read(
         Some(profile) if !profile.allows_v2 => Err(Rejection::Refused(Refusal::new(
             local,
             sccrq.assigned_tunnel_id,
-            other_version(3),
+            unsupported_version(3),
         ))),
-        Some(profile) => Ok(First::Request(Box::new(Candidate {
+        Some(profile) => Ok(InitialMessage::Request(Box::new(ValidatedSccrq {
             v3: None,
             sccrq,
             profile,
@@ -179,12 +181,12 @@ pub fn read(
     }
 }
 
-fn read_v3(
+fn parse_initial_message_v3(
     opening: &Opening<'_>,
     datagram: &[u8],
     local: TunnelId,
     known: Option<LacProfile>,
-) -> Result<First, Rejection> {
+) -> Result<InitialMessage, Rejection> {
     const UNREADABLE: Rejection =
         Rejection::Drop("malformed L2TPv3 SCCRQ, or another message without a Control Connection ID");
     let secrets = known.as_ref().map(LacProfile::secrets).unwrap_or_default();
@@ -202,12 +204,12 @@ fn read_v3(
     };
     let refuse = |result| opening.refuse(local, &signer, result).ok_or(UNREADABLE);
     match (read, known.filter(|profile| profile.allowed)) {
-        (Ok(v3::First::Stop(id)), _) => Ok(First::Stop(id)),
+        (Ok(v3::First::Stop(id)), _) => Ok(InitialMessage::Stop(id)),
         (_, None) => Err(Rejection::NotAllowed {
             refusal: refuse(unknown_lac())?,
             host_name,
         }),
-        (_, Some(profile)) if !profile.allows_v3 => Err(Rejection::Refused(refuse(other_version(2))?)),
+        (_, Some(profile)) if !profile.allows_v3 => Err(Rejection::Refused(refuse(unsupported_version(2))?)),
         (Ok(v3::First::Request(request)), Some(profile))
             if profile.requires_digest && !request.is_authenticated() =>
         {
@@ -220,7 +222,7 @@ fn read_v3(
         }
         (Ok(v3::First::Request(request)), Some(profile)) => {
             let sccrq = request.sccrq.clone();
-            Ok(First::Request(Box::new(Candidate {
+            Ok(InitialMessage::Request(Box::new(ValidatedSccrq {
                 sccrq,
                 profile,
                 hash: hash(datagram),
@@ -238,7 +240,7 @@ fn unknown_lac() -> ResultCode {
     ResultCode::with_error(stop_result::NOT_AUTHORIZED, error_code::NONE, "unknown LAC")
 }
 
-fn other_version(allowed: u16) -> ResultCode {
+fn unsupported_version(allowed: u16) -> ResultCode {
     ResultCode::with_error(
         stop_result::VERSION_UNSUPPORTED,
         allowed,
@@ -254,7 +256,7 @@ pub fn first_row(
     now: Now,
     settings: Settings,
     (local, fresh): (TunnelId, v3::Local),
-    candidate: &Candidate,
+    candidate: &ValidatedSccrq,
     from: SocketAddr,
     to: SocketAddr,
 ) -> Result<TunnelRow, Rejection> {
@@ -279,7 +281,7 @@ pub fn first_row(
 
 /// Why a valid SCCRQ is refused (S-83).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NoRoom {
+pub enum CapacityRefusal {
     /// A limit is reached. The text names the limit.
     Limit(&'static str),
     /// The node accepts no new tunnels, so the LAC should try another LNS.
@@ -287,10 +289,10 @@ pub enum NoRoom {
 }
 
 /// Builds the StopCCN that refuses a valid SCCRQ for lack of capacity.
-pub fn refuse(local: TunnelId, candidate: &Candidate, why: NoRoom) -> Refusal {
+pub fn refuse(local: TunnelId, candidate: &ValidatedSccrq, why: CapacityRefusal) -> Refusal {
     let (code, text) = match why {
-        NoRoom::Limit(text) => (error_code::NO_RESOURCES, text),
-        NoRoom::Draining => (error_code::TRY_ANOTHER, "shutting down"),
+        CapacityRefusal::Limit(text) => (error_code::NO_RESOURCES, text),
+        CapacityRefusal::Draining => (error_code::TRY_ANOTHER, "shutting down"),
     };
     let result = ResultCode::with_error(stop_result::GENERAL_ERROR, code, text);
     candidate.refusal(local, result)
@@ -314,7 +316,7 @@ mod tests {
 
     const LNS: &str = "192.0.2.1:1701";
     const LAC: &str = "198.51.100.7:1701";
-    const FRESH: v3::Local = v3::Local {
+    const LOCAL_V3: v3::Local = v3::Local {
         router_id: 1,
         id_suffix: 2,
         nonce: [3; 16],
@@ -331,7 +333,7 @@ mod tests {
         lac.poll_transmit(Duration::ZERO).expect("an SCCRQ")
     }
 
-    fn known(secret: Option<Secret>) -> impl Fn(&[u8]) -> Option<LacProfile> {
+    fn allow_any_lac(secret: Option<Secret>) -> impl Fn(&[u8]) -> Option<LacProfile> {
         move |_| {
             Some(LacProfile {
                 name: "lac".into(),
@@ -346,20 +348,20 @@ mod tests {
         }
     }
 
-    fn request(datagram: &[u8]) -> Candidate {
-        match read(datagram, id(9), known(None)) {
-            Ok(First::Request(candidate)) => *candidate,
+    fn request(datagram: &[u8]) -> ValidatedSccrq {
+        match parse_initial_message(datagram, id(9), allow_any_lac(None)) {
+            Ok(InitialMessage::Request(candidate)) => *candidate,
             other => panic!("{other:?}"),
         }
     }
 
-    fn row(local: u16, candidate: &Candidate, from: &str) -> TunnelRow {
+    fn row(local: u16, candidate: &ValidatedSccrq, from: &str) -> TunnelRow {
         let address = |text: &str| text.parse().expect("an address");
         let now = Now::default();
         first_row(
             now,
             Settings::default(),
-            (id(local), FRESH),
+            (id(local), LOCAL_V3),
             candidate,
             address(from),
             address(LNS),
@@ -379,14 +381,14 @@ mod tests {
             ..Settings::default()
         };
         let profile = |name: &[u8]| {
-            known(Some(Secret::new("s")))(name).map(|it| LacProfile {
+            allow_any_lac(Some(Secret::new("s")))(name).map(|it| LacProfile {
                 allows_v3: true,
                 ..it
             })
         };
         for (is_v3, offers) in [(false, false), (false, true), (true, false), (true, true)] {
             let mut lac = match is_v3 {
-                true => Connection::initiate_v3(settings(), Duration::ZERO, (id(7), FRESH), offer),
+                true => Connection::initiate_v3(settings(), Duration::ZERO, (id(7), LOCAL_V3), offer),
                 false => Connection::initiate(settings(), Duration::ZERO, id(7)),
             };
             (0..2).filter(|_| offers).for_each(|_| lac.offer_ecn());
@@ -399,12 +401,19 @@ mod tests {
                     .filter(|avp| *avp == [0, 6, 0, 0, 0, 103])
                     .count()
             };
-            let Ok(First::Request(candidate)) = read(&sccrq, id(9), profile) else {
+            let Ok(InitialMessage::Request(candidate)) = parse_initial_message(&sccrq, id(9), profile) else {
                 panic!("the SCCRQ is valid, and so is its digest");
             };
             let (from, to) = (LAC.parse().expect("an address"), LNS.parse().expect("an address"));
-            let row = first_row(Now::default(), settings(), (id(9), FRESH), &candidate, from, to)
-                .expect("acceptable");
+            let row = first_row(
+                Now::default(),
+                settings(),
+                (id(9), LOCAL_V3),
+                &candidate,
+                from,
+                to,
+            )
+            .expect("acceptable");
             let stored = row.unacknowledged[0].octets.clone();
             assert_eq!(
                 [count(&sccrq), count(&stored)],
@@ -421,20 +430,21 @@ mod tests {
                 digest: None,
                 fallback,
             };
-            let mut lac = Connection::initiate_v3(Settings::default(), Duration::ZERO, (id(7), FRESH), offer);
+            let mut lac =
+                Connection::initiate_v3(Settings::default(), Duration::ZERO, (id(7), LOCAL_V3), offer);
             lac.accept(Duration::ZERO, lac.progress());
             lac.poll_transmit(Duration::ZERO).expect("an SCCRQ")
         };
         let version = |datagram: &[u8], (allows_v2, allows_v3)| {
             let profile = |name: &[u8]| {
-                known(None)(name).map(|profile| LacProfile {
+                allow_any_lac(None)(name).map(|profile| LacProfile {
                     allows_v2,
                     allows_v3,
                     ..profile
                 })
             };
-            match read(datagram, id(9), profile) {
-                Ok(First::Request(candidate)) => Ok(2 + u8::from(candidate.v3.is_some())),
+            match parse_initial_message(datagram, id(9), profile) {
+                Ok(InitialMessage::Request(candidate)) => Ok(2 + u8::from(candidate.v3.is_some())),
                 Err(Rejection::Refused(refusal)) => Err(refusal.result.result),
                 other => panic!("{other:?}"),
             }
@@ -466,7 +476,7 @@ mod tests {
         let mut lac = Connection::initiate_v3(
             settings,
             Duration::ZERO,
-            (id(7), FRESH),
+            (id(7), LOCAL_V3),
             v3::Offer {
                 digest,
                 fallback: false,
@@ -477,30 +487,30 @@ mod tests {
     }
 
     #[test]
-    fn a_profile_can_refuse_the_challenge_in_place_of_digests() {
+    fn profile_that_requires_digests_refuses_challenge_authentication() {
         let strict = |name: &[u8]| {
-            known(Some(Secret::new("s")))(name).map(|profile| LacProfile {
+            allow_any_lac(Some(Secret::new("s")))(name).map(|profile| LacProfile {
                 allows_v3: true,
                 requires_digest: true,
                 ..profile
             })
         };
         assert!(matches!(
-            read(&v3_sccrq("s", Some(v3::Algorithm::Md5)), id(9), strict),
-            Ok(First::Request(_))
+            parse_initial_message(&v3_sccrq("s", Some(v3::Algorithm::Md5)), id(9), strict),
+            Ok(InitialMessage::Request(_))
         ));
         assert!(matches!(
-            read(&v3_sccrq("s", None), id(9), strict),
+            parse_initial_message(&v3_sccrq("s", None), id(9), strict),
             Err(Rejection::Refused(_))
         ));
     }
 
     #[test]
-    fn a_stranger_gets_no_digest_that_depends_on_the_secret() {
-        let refusal = |secret: &str| match read(
+    fn unauthenticated_peer_gets_no_digest_made_with_the_secret() {
+        let refusal = |secret: &str| match parse_initial_message(
             &v3_sccrq("guess", Some(v3::Algorithm::Md5)),
             id(9),
-            known(Some(Secret::new(secret))),
+            allow_any_lac(Some(Secret::new(secret))),
         ) {
             Err(Rejection::Refused(refusal)) => refusal.octets,
             other => panic!("{other:?}"),
@@ -544,7 +554,7 @@ mod tests {
     }
 
     #[test]
-    fn s_19_a_challenge_that_no_secret_answers_is_refused_before_anything_is_proposed() {
+    fn s_19_challenge_without_a_secret_is_refused_before_any_proposal() {
         let lac = Settings {
             secret: Some(Secret::new(b"secret")),
             challenge: Some([7; 16]),
@@ -555,7 +565,7 @@ mod tests {
         let refused = first_row(
             Now::default(),
             Settings::default(),
-            (id(1), FRESH),
+            (id(1), LOCAL_V3),
             &candidate,
             address(LAC),
             address(LNS),
@@ -567,24 +577,27 @@ mod tests {
     }
 
     #[test]
-    fn s_83_a_draining_node_sends_tunnels_elsewhere() {
+    fn s_83_draining_node_refuses_tunnels_with_try_another() {
         let candidate = request(&sccrq(0x1001, Settings::default()));
         let error = |why| refuse(id(1), &candidate, why).result.error;
-        assert_eq!(error(NoRoom::Draining), Some(error_code::TRY_ANOTHER));
-        assert_eq!(error(NoRoom::Limit("full")), Some(error_code::NO_RESOURCES));
+        assert_eq!(error(CapacityRefusal::Draining), Some(error_code::TRY_ANOTHER));
+        assert_eq!(
+            error(CapacityRefusal::Limit("full")),
+            Some(error_code::NO_RESOURCES)
+        );
     }
 
     #[test]
-    fn an_sccrq_with_another_ns_than_0_is_dropped() {
+    fn sccrq_with_nonzero_ns_is_dropped() {
         let mut datagram = sccrq(0x1001, Settings::default());
         datagram[8..10].copy_from_slice(&5u16.to_be_bytes());
-        let read = read(&datagram, id(9), known(None));
+        let read = parse_initial_message(&datagram, id(9), allow_any_lac(None));
         assert!(matches!(read, Err(Rejection::Drop(_))), "{read:?}");
     }
 
     #[test]
-    fn a_lac_without_profile_is_refused_by_name_and_a_zlb_is_dropped() {
-        let read_for = |datagram: &[u8]| read(datagram, id(9), |_| None);
+    fn lac_without_profile_is_refused_and_zlb_is_dropped() {
+        let read_for = |datagram: &[u8]| parse_initial_message(datagram, id(9), |_| None);
         let unknown = read_for(&sccrq(0x1001, Settings::default()));
         assert!(
             matches!(unknown, Err(Rejection::NotAllowed { .. })),
@@ -595,7 +608,7 @@ mod tests {
     }
 
     #[test]
-    fn s_26_a_stopccn_without_tunnel_id_names_the_lacs_own() {
+    fn s_26_stopccn_with_tunnel_id_0_uses_the_assigned_tunnel_id() {
         let stop = |assigned| {
             let stop = StopCcn {
                 assigned_tunnel_id: assigned,
@@ -607,9 +620,13 @@ mod tests {
                 ns: 1,
                 nr: 0,
             };
-            read(&Message::StopCcn(stop).encode(header, None), id(9), known(None))
+            parse_initial_message(
+                &Message::StopCcn(stop).encode(header, None),
+                id(9),
+                allow_any_lac(None),
+            )
         };
-        assert!(matches!(stop(Some(id(0x1001))), Ok(First::Stop(peer)) if peer == 0x1001));
+        assert!(matches!(stop(Some(id(0x1001))), Ok(InitialMessage::Stop(peer)) if peer == 0x1001));
         assert!(matches!(stop(None), Err(Rejection::Drop(_))));
     }
 }

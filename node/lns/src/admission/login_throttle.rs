@@ -19,14 +19,14 @@ use std::time::Duration;
 
 use holdfast_cluster::records::SessionRow;
 
-use crate::token_bucket::Pace;
+use crate::token_bucket::TokenBucket;
 
 /// Logins per line that are processed without delay.
-pub const CALLS_AT_ONCE: u32 = 5;
+pub const LOGIN_BURST: u32 = 5;
 
 /// The interval between logins after the burst, which is also the maximum delay. Clients wait for 10 s or
 /// more.
-pub const CALL_INTERVAL: Duration = Duration::from_secs(5);
+pub const LOGIN_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Maximum lines tracked in each of two generations. Beyond that, the least recently seen lines are evicted
 /// and get a new burst.
@@ -34,7 +34,7 @@ pub const LINES_MAX: usize = 65_536;
 
 /// The login rate limits of all access lines. Lines are keyed by a hash that an attacker cannot predict.
 #[derive(Debug, Default)]
-pub struct Redials {
+pub struct LoginThrottle {
     recent: HashMap<u64, RedialState>,
     earlier: HashMap<u64, RedialState>,
 }
@@ -42,16 +42,16 @@ pub struct Redials {
 /// The recent calls of one access line.
 #[derive(Debug, Default)]
 struct RedialState {
-    pace: Pace,
+    pace: TokenBucket,
     /// Each active call holds a clone, so the reference count gives the number of calls.
     calls: Arc<()>,
 }
 
 /// A guard that counts a call towards its line until it is dropped.
 #[derive(Debug)]
-pub struct Call(#[expect(dead_code, reason = "it is counted, not read")] Arc<()>);
+pub struct ActiveCallGuard(#[expect(dead_code, reason = "it is counted, not read")] Arc<()>);
 
-impl Redials {
+impl LoginThrottle {
     /// Registers a login attempt. Returns the call's guard, and how long to delay authentication.
     pub fn dial(
         &mut self,
@@ -59,14 +59,14 @@ impl Redials {
         lac: Option<IpAddr>,
         row: &SessionRow,
         name: &[u8],
-    ) -> (Call, Duration) {
+    ) -> (ActiveCallGuard, Duration) {
         // Use only the circuit and remote IDs, because the line's speed varies.
         let circuit = row.line_attributes().filter(|attribute| attribute.number <= 2);
         let circuit: Vec<&[u8]> = circuit.map(|attribute| &attribute.value[..]).collect();
-        self.dial_by((lac, &row.calling_number, circuit, name), now)
+        self.register_login((lac, &row.calling_number, circuit, name), now)
     }
 
-    fn dial_by(&mut self, line: impl Hash, now: Duration) -> (Call, Duration) {
+    fn register_login(&mut self, line: impl Hash, now: Duration) -> (ActiveCallGuard, Duration) {
         let digest = self.recent.hasher().hash_one(line);
         if self.recent.len() >= LINES_MAX && !self.recent.contains_key(&digest) {
             // Move the entries instead of swapping the maps, because the hasher of `recent` produces the
@@ -82,9 +82,9 @@ impl Redials {
         // Ignore one other call, because the previous call may still be clearing.
         let others = Arc::strong_count(&line.calls).saturating_sub(2);
         let at_once =
-            u32::try_from(others.max(1)).map_or(u32::MAX, |calls| calls.saturating_mul(CALLS_AT_ONCE));
-        let call = Call(line.calls.clone());
-        (call, line.pace.wait(now, at_once, CALL_INTERVAL))
+            u32::try_from(others.max(1)).map_or(u32::MAX, |calls| calls.saturating_mul(LOGIN_BURST));
+        let call = ActiveCallGuard(line.calls.clone());
+        (call, line.pace.wait(now, at_once, LOGIN_INTERVAL))
     }
 }
 
@@ -97,11 +97,16 @@ mod tests {
     }
 
     /// Returns the login times of a line that redials as soon as it is rejected.
-    fn judged(redials: &mut Redials, line: &str, from: Duration, until: Duration) -> Vec<Duration> {
+    fn login_times(
+        redials: &mut LoginThrottle,
+        line: &str,
+        from: Duration,
+        until: Duration,
+    ) -> Vec<Duration> {
         let mut now = from;
         let mut judged = Vec::new();
         while now < until {
-            let (_call, wait) = redials.dial_by(line, now);
+            let (_call, wait) = redials.register_login(line, now);
             now += wait + Duration::from_millis(20);
             judged.push(now);
         }
@@ -109,35 +114,37 @@ mod tests {
     }
 
     #[test]
-    fn who_dials_without_end_is_judged_once_in_an_interval_and_others_at_once() {
-        let mut redials = Redials::default();
-        let of_one = judged(&mut redials, "broken", s(100), s(200));
+    fn redial_loop_is_throttled_without_delaying_other_lines() {
+        let mut redials = LoginThrottle::default();
+        let of_one = login_times(&mut redials, "broken", s(100), s(200));
         assert!(of_one[4] < s(101), "{of_one:?}");
         assert_eq!(of_one.len(), 5 + 20);
-        assert_eq!(redials.dial_by("other", s(200)).1, Duration::ZERO);
+        assert_eq!(redials.register_login("other", s(200)).1, Duration::ZERO);
         assert_eq!(
-            redials.dial_by("broken", s(300)).1,
+            redials.register_login("broken", s(300)).1,
             Duration::ZERO,
             "he has been quiet"
         );
     }
 
     #[test]
-    fn lines_that_look_the_same_all_come_at_once_again_and_again() {
-        let mut redials = Redials::default();
-        for wave in 0..CALLS_AT_ONCE {
+    fn indistinguishable_lines_can_reconnect_together_repeatedly() {
+        let mut redials = LoginThrottle::default();
+        for wave in 0..LOGIN_BURST {
             let now = s(u64::from(wave));
-            let calls: Vec<_> = (0..10_000).map(|_| redials.dial_by("all", now)).collect();
+            let calls: Vec<_> = (0..10_000).map(|_| redials.register_login("all", now)).collect();
             let waiting = calls.iter().filter(|(_, wait)| !wait.is_zero());
             assert!(waiting.count() <= 3, "wave {wave}");
         }
-        let calls: Vec<_> = (0..10_000).map(|_| redials.dial_by("all", s(10))).collect();
-        assert!(calls.iter().all(|(_, wait)| *wait <= CALL_INTERVAL));
+        let calls: Vec<_> = (0..10_000)
+            .map(|_| redials.register_login("all", s(10)))
+            .collect();
+        assert!(calls.iter().all(|(_, wait)| *wait <= LOGIN_INTERVAL));
     }
 
     #[test]
-    fn what_names_a_line_counts_and_its_speed_does_not() {
-        let mut redials = Redials::default();
+    fn line_is_keyed_by_circuit_id_and_user_but_not_by_speed() {
+        let mut redials = LoginThrottle::default();
         let row = |circuit: &[u8], speed: u8| SessionRow {
             line: [(1, circuit), (129, &[speed])]
                 .map(|(number, value)| holdfast_cluster::records::LineAttribute {
@@ -157,15 +164,15 @@ mod tests {
     }
 
     #[test]
-    fn no_more_lines_are_remembered_than_the_limit_and_the_busy_ones_stay() {
-        let mut redials = Redials::default();
+    fn tracked_lines_are_bounded_and_active_lines_are_not_evicted() {
+        let mut redials = LoginThrottle::default();
         for line in 0..3 * LINES_MAX {
-            redials.dial_by(line, s(1));
+            redials.register_login(line, s(1));
             if line % 1_000 == 0 {
-                redials.dial_by("busy", s(1));
+                redials.register_login("busy", s(1));
             }
         }
         assert!(redials.recent.len() <= LINES_MAX && redials.earlier.len() <= LINES_MAX);
-        assert_eq!(redials.dial_by("busy", s(1)).1, CALL_INTERVAL);
+        assert_eq!(redials.register_login("busy", s(1)).1, LOGIN_INTERVAL);
     }
 }

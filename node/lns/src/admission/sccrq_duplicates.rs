@@ -21,7 +21,7 @@ const LATE_DUPLICATES: u32 = 1;
 
 /// The classification of an SCCRQ whose key is already in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Repeat {
+pub enum RepeatedSccrq {
     /// A retransmission of the SCCRQ that created this tunnel. It goes to the tunnel's control channel.
     Duplicate(TunnelId),
     /// The LAC has restarted, but a half-open tunnel still holds the key. That tunnel times out within ten
@@ -33,7 +33,7 @@ pub enum Repeat {
 
 /// The tunnel that currently holds a [`PeerKey`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Known {
+pub struct PeerKeyHolder {
     /// The local tunnel ID.
     pub tunnel: TunnelId,
     /// Hash of the tunnel's SCCRQ.
@@ -57,7 +57,7 @@ struct Superseded {
     late: u32,
 }
 
-impl Known {
+impl PeerKeyHolder {
     /// Creates the entry for a tunnel that is about to be proposed.
     pub fn claimed(tunnel: TunnelId, sccrq_hash: u64, now_ms: u64) -> Self {
         Self {
@@ -85,18 +85,18 @@ impl Known {
     }
 
     /// Classifies an SCCRQ with this key, and counts late duplicates.
-    pub fn judge(&mut self, sccrq_hash: u64) -> Repeat {
+    pub fn judge(&mut self, sccrq_hash: u64) -> RepeatedSccrq {
         let same = self.sccrq_hash == sccrq_hash;
         match (self.established, same) {
-            (false, true) => Repeat::Duplicate(self.tunnel),
-            (false, false) => Repeat::Busy,
-            (true, false) => Repeat::Restarted,
+            (false, true) => RepeatedSccrq::Duplicate(self.tunnel),
+            (false, false) => RepeatedSccrq::Busy,
+            (true, false) => RepeatedSccrq::Restarted,
             (true, true) => {
                 self.late = self.late.saturating_add(1);
                 if self.late <= LATE_DUPLICATES {
-                    Repeat::Duplicate(self.tunnel)
+                    RepeatedSccrq::Duplicate(self.tunnel)
                 } else {
-                    Repeat::Restarted
+                    RepeatedSccrq::Restarted
                 }
             }
         }
@@ -173,22 +173,22 @@ mod tests {
         TunnelId::new(id).expect("not zero")
     }
 
-    fn half_open(id: u16, hash: u64) -> Known {
-        Known::claimed(tunnel(id), hash, 0)
+    fn half_open(id: u16, hash: u64) -> PeerKeyHolder {
+        PeerKeyHolder::claimed(tunnel(id), hash, 0)
     }
 
-    fn established(id: u16, hash: u64) -> Known {
-        Known {
+    fn established(id: u16, hash: u64) -> PeerKeyHolder {
+        PeerKeyHolder {
             established: true,
             ..half_open(id, hash)
         }
     }
 
     #[test]
-    fn s_10_the_same_octets_are_a_duplicate_however_often_they_come_while_half_open() {
+    fn s_10_identical_sccrq_is_always_a_duplicate_while_half_open() {
         let mut known = half_open(1, 7);
         for _ in 0..10 {
-            assert_eq!(known.judge(7), Repeat::Duplicate(tunnel(1)));
+            assert_eq!(known.judge(7), RepeatedSccrq::Duplicate(tunnel(1)));
         }
         assert!(
             !known.give_way(half_open(2, 7)),
@@ -197,31 +197,31 @@ mod tests {
     }
 
     #[test]
-    fn s_10_other_octets_wait_for_the_end_of_the_half_open_tunnel() {
-        assert_eq!(half_open(1, 7).judge(8), Repeat::Busy);
+    fn s_10_different_sccrq_waits_for_the_half_open_tunnel_to_end() {
+        assert_eq!(half_open(1, 7).judge(8), RepeatedSccrq::Busy);
     }
 
     #[test]
-    fn s_11_one_late_duplicate_is_a_duplicate_and_the_second_is_a_restarted_lac() {
+    fn s_11_second_duplicate_after_the_scccn_means_a_restarted_lac() {
         let mut known = half_open(1, 7);
         known.judge(7);
         known.judge(7);
         known.note(established(1, 7));
         assert_eq!(
             known.judge(7),
-            Repeat::Duplicate(tunnel(1)),
+            RepeatedSccrq::Duplicate(tunnel(1)),
             "repeats before the SCCCN do not count"
         );
-        assert_eq!(known.judge(7), Repeat::Restarted);
+        assert_eq!(known.judge(7), RepeatedSccrq::Restarted);
     }
 
     #[test]
-    fn s_11_other_octets_are_a_restarted_lac_at_once() {
-        assert_eq!(established(1, 7).judge(8), Repeat::Restarted);
+    fn s_11_different_sccrq_for_an_established_tunnel_means_a_restart() {
+        assert_eq!(established(1, 7).judge(8), RepeatedSccrq::Restarted);
     }
 
     #[test]
-    fn s_11_the_old_tunnel_goes_once_the_new_one_is_established_and_not_before() {
+    fn s_11_old_tunnel_is_closed_only_after_the_new_one_is_established() {
         let mut known = established(1, 7);
         assert!(known.give_way(half_open(2, 8)));
         assert_eq!(known.take_superseded(tunnel(2)), None, "not established yet");
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn s_11_a_claim_that_came_to_nothing_leaves_the_old_tunnel_as_it_was() {
+    fn s_11_withdrawn_claim_restores_the_previous_holder() {
         let mut known = established(1, 7);
         known.judge(7);
         let before = known;
@@ -242,9 +242,9 @@ mod tests {
     }
 
     #[test]
-    fn s_11_a_restart_of_ours_finds_both_tunnels_in_either_order() {
+    fn s_11_superseded_tunnel_is_found_after_a_restart_in_either_order() {
         let old = established(9, 7);
-        let new = Known {
+        let new = PeerKeyHolder {
             created_ms: 5,
             ..established(2, 8)
         };

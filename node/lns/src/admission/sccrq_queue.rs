@@ -23,19 +23,19 @@ pub const WAITING_PER_SOURCE_MAX: usize = 1_024;
 
 /// Maximum size of a queued message in bytes. A typical SCCRQ has 100 to 300, and a queue full of
 /// maximum-size datagrams would exhaust memory.
-pub const WAITING_OCTETS_MAX: usize = 1_024;
+pub const WAITING_BYTES_MAX: usize = 1_024;
 
 /// A queued message expires if it is not retransmitted for this long. A LAC retransmits after 1, 2, 4 and 8
 /// s.
-pub const WAITING_TIME: Duration = Duration::from_secs(10);
+pub const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long after its first arrival a message is kept once its LAC has sent all retransmissions. The LAC then
 /// waits 16 s before it gives up, 31 s after its first attempt (RFC 2661 §5.8). In a mass redial all LACs
 /// wait at the same time, and a node that expired their messages would be idle.
-const LAC_PATIENCE: Duration = Duration::from_secs(30);
+const LAC_GIVE_UP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A copy that arrives after this time is a retransmission. An earlier copy was duplicated by the network.
-const REPEATED_AFTER: Duration = Duration::from_millis(500);
+const RETRANSMISSION_GAP_MIN: Duration = Duration::from_millis(500);
 
 /// Maximum first-arrival times stored in each of two generations, for both queued and dropped messages. At
 /// 10,000 messages per second, this covers three seconds.
@@ -43,7 +43,7 @@ const SEEN_MAX: usize = 32_768;
 
 /// An unparsed message with tunnel ID 0.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Waiter {
+pub struct PendingSccrq {
     /// The source address.
     pub from: SocketAddr,
     /// The destination address.
@@ -56,7 +56,7 @@ pub struct Waiter {
 
 /// The queue of SCCRQs that wait for admission. Messages are keyed by a hash that an attacker cannot predict.
 #[derive(Debug, Default)]
-pub struct Waiting {
+pub struct SccrqQueue {
     waiters: HashMap<u64, Entry>,
     repeated: FairQueue,
     single: FairQueue,
@@ -66,7 +66,7 @@ pub struct Waiting {
 
 #[derive(Debug)]
 struct Entry {
-    waiter: Waiter,
+    waiter: PendingSccrq,
     /// When the entry expires, unless the message is retransmitted.
     expires: Duration,
     is_repeated: bool,
@@ -84,7 +84,7 @@ struct FairQueue {
     sizes: BTreeSet<(usize, IpAddr)>,
 }
 
-impl Waiting {
+impl SccrqQueue {
     /// Returns the number of queued messages.
     pub fn len(&self) -> usize {
         self.waiters.len()
@@ -102,16 +102,16 @@ impl Waiting {
 
     /// Queues a message, or records the retransmission of a queued one. Returns `false` if the queue is full
     /// or the message is too long.
-    pub fn put(&mut self, now: Duration, waiter: &Waiter) -> bool {
-        if waiter.datagram.len() > WAITING_OCTETS_MAX {
+    pub fn put(&mut self, now: Duration, waiter: &PendingSccrq) -> bool {
+        if waiter.datagram.len() > WAITING_BYTES_MAX {
             return false;
         }
         let digest = self.waiters.hasher().hash_one(waiter);
         let first = self.first_seen(now, digest);
-        let is_repeated = now >= first + REPEATED_AFTER;
-        let expires = match now >= first + WAITING_TIME {
-            true => (now + WAITING_TIME).max(first + LAC_PATIENCE),
-            false => now + WAITING_TIME,
+        let is_repeated = now >= first + RETRANSMISSION_GAP_MIN;
+        let expires = match now >= first + QUEUE_TIMEOUT {
+            true => (now + QUEUE_TIMEOUT).max(first + LAC_GIVE_UP_TIMEOUT),
+            false => now + QUEUE_TIMEOUT,
         };
         if let Some(known) = self.waiters.get_mut(&digest) {
             known.expires = expires;
@@ -120,7 +120,7 @@ impl Waiting {
             }
             self.remove(digest);
         }
-        if !self.make_room(waiter.from.ip(), is_repeated) {
+        if !self.ensure_capacity(waiter.from.ip(), is_repeated) {
             return false;
         }
         self.queue(is_repeated).push(waiter.from.ip(), digest);
@@ -140,7 +140,7 @@ impl Waiting {
         now: Duration,
         most: usize,
         mut admit: impl FnMut(IpAddr) -> Option<bool>,
-    ) -> Vec<Waiter> {
+    ) -> Vec<PendingSccrq> {
         let mut taken = Vec::new();
         for is_repeated in [true, false] {
             let mut in_vain = 0;
@@ -148,7 +148,7 @@ impl Waiting {
                 let Some(source) = self.queue(is_repeated).next_turn() else {
                     break;
                 };
-                self.forget_silent(now, source, is_repeated);
+                self.drop_expired(now, source, is_repeated);
                 let Some(first) = self.queue(is_repeated).first(source) else {
                     continue;
                 };
@@ -190,7 +190,7 @@ impl Waiting {
     /// Returns whether another message from `source` fits, evicting one if necessary. A retransmitted message
     /// evicts one that was seen only once. Otherwise the longest queue of the same priority loses its newest
     /// message, if it is longer than that of `source`.
-    fn make_room(&mut self, source: IpAddr, is_repeated: bool) -> bool {
+    fn ensure_capacity(&mut self, source: IpAddr, is_repeated: bool) -> bool {
         let loser = if self.repeated.size(source) + self.single.size(source) >= WAITING_PER_SOURCE_MAX {
             self.single.newest(source).filter(|_| is_repeated)
         } else if self.len() < WAITING_MAX {
@@ -207,7 +207,7 @@ impl Waiting {
         loser.and_then(|loser| self.remove(loser)).is_some()
     }
 
-    fn forget_silent(&mut self, now: Duration, source: IpAddr, is_repeated: bool) {
+    fn drop_expired(&mut self, now: Duration, source: IpAddr, is_repeated: bool) {
         while let Some(first) = self.queue(is_repeated).first(source)
             && now >= self.waiters[&first].expires
         {
@@ -215,7 +215,7 @@ impl Waiting {
         }
     }
 
-    fn remove(&mut self, digest: u64) -> Option<Waiter> {
+    fn remove(&mut self, digest: u64) -> Option<PendingSccrq> {
         let Entry {
             waiter, is_repeated, ..
         } = self.waiters.remove(&digest)?;
@@ -298,8 +298,8 @@ mod tests {
         Ipv4Addr::from(0x0a00_0000 + number).into()
     }
 
-    fn waiter(number: u32, message: u32) -> Waiter {
-        Waiter {
+    fn sccrq(number: u32, message: u32) -> PendingSccrq {
+        PendingSccrq {
             from: SocketAddr::new(source(number), 1701),
             to: SocketAddr::from(([192, 0, 2, 1], 1701)),
             datagram: message.to_be_bytes().to_vec(),
@@ -307,68 +307,68 @@ mod tests {
         }
     }
 
-    fn all(waiting: &mut Waiting, now: Duration) -> Vec<Waiter> {
+    fn all(waiting: &mut SccrqQueue, now: Duration) -> Vec<PendingSccrq> {
         waiting.take(now, usize::MAX, |_| Some(true))
     }
 
     #[test]
-    fn sources_are_served_in_turn_and_each_in_its_order() {
-        let mut waiting = Waiting::default();
+    fn sources_are_served_round_robin_and_each_in_fifo_order() {
+        let mut waiting = SccrqQueue::default();
         for (number, message) in [(1, 1), (1, 2), (1, 3), (2, 4), (3, 5), (1, 1)] {
-            assert!(waiting.put(at(0), &waiter(number, message)));
+            assert!(waiting.put(at(0), &sccrq(number, message)));
         }
         assert_eq!(waiting.len(), 5, "a repetition waits but once");
         let order = [(1, 1), (2, 4), (3, 5), (1, 2), (1, 3)];
         assert_eq!(
             all(&mut waiting, at(1)),
-            order.map(|(number, message)| waiter(number, message))
+            order.map(|(number, message)| sccrq(number, message))
         );
         assert!(waiting.is_empty() && !waiting.has(source(1)));
     }
 
     #[test]
-    fn who_may_not_is_passed_over_and_goes_on_waiting() {
-        let mut waiting = Waiting::default();
+    fn source_that_is_not_admitted_is_skipped_and_stays_queued() {
+        let mut waiting = SccrqQueue::default();
         for number in 1..=3 {
-            waiting.put(at(0), &waiter(number, number));
+            waiting.put(at(0), &sccrq(number, number));
         }
         let taken = waiting.take(at(0), 9, |who| Some(who != source(1)));
-        assert_eq!(taken, [waiter(2, 2), waiter(3, 3)]);
+        assert_eq!(taken, [sccrq(2, 2), sccrq(3, 3)]);
         assert!(waiting.take(at(0), 9, |_| None).is_empty());
-        assert_eq!(all(&mut waiting, at(0)), [waiter(1, 1)]);
+        assert_eq!(all(&mut waiting, at(0)), [sccrq(1, 1)]);
     }
 
     #[test]
-    fn what_is_not_repeated_is_forgotten() {
-        let mut waiting = Waiting::default();
-        waiting.put(at(0), &waiter(1, 1));
-        waiting.put(at(0), &waiter(1, 2));
-        waiting.put(at(8), &waiter(1, 2));
-        assert_eq!(all(&mut waiting, at(10)), [waiter(1, 2)]);
+    fn message_expires_unless_it_is_retransmitted() {
+        let mut waiting = SccrqQueue::default();
+        waiting.put(at(0), &sccrq(1, 1));
+        waiting.put(at(0), &sccrq(1, 2));
+        waiting.put(at(8), &sccrq(1, 2));
+        assert_eq!(all(&mut waiting, at(10)), [sccrq(1, 2)]);
         assert!(waiting.is_empty());
     }
 
     #[test]
-    fn a_message_is_kept_through_the_last_pause_of_its_lac() {
+    fn message_stays_queued_until_its_lac_would_give_up() {
         for (now, expected) in [(29, 1), (30, 0)] {
-            let mut waiting = Waiting::default();
+            let mut waiting = SccrqQueue::default();
             for sent in [0, 1, 3, 7, 15] {
-                waiting.put(at(sent), &waiter(1, 1));
+                waiting.put(at(sent), &sccrq(1, 1));
             }
             assert_eq!(all(&mut waiting, at(now)).len(), expected);
         }
     }
 
     #[test]
-    fn what_a_lac_repeats_goes_before_a_flood_of_single_ones() {
-        let (mut waiting, mut forged) = (Waiting::default(), 1_000..);
-        let lac = [waiter(1, 1), waiter(2, 2)];
+    fn retransmitted_sccrq_has_priority_over_a_flood() {
+        let (mut waiting, mut forged) = (SccrqQueue::default(), 1_000..);
+        let lac = [sccrq(1, 1), sccrq(2, 2)];
         let at = |milliseconds: u32| Duration::from_millis(milliseconds.into());
         // Forge 10,000 messages per second from the first LAC's address. The second LAC retransmits when
         // other sources have filled the queue.
         for millisecond in 0..1_000 {
             for message in forged.by_ref().take(10) {
-                waiting.put(at(millisecond), &waiter(1, message));
+                waiting.put(at(millisecond), &sccrq(1, message));
             }
             if millisecond == 500 {
                 assert!(
@@ -379,7 +379,7 @@ mod tests {
             }
         }
         for number in 10..10 + WAITING_MAX as u32 {
-            waiting.put(at(1_200), &waiter(number, 0));
+            waiting.put(at(1_200), &sccrq(number, 0));
         }
         assert_eq!(waiting.len(), WAITING_MAX);
         for lac in &lac {
@@ -390,37 +390,37 @@ mod tests {
     }
 
     #[test]
-    fn what_the_network_doubles_is_not_repeated() {
-        let mut waiting = Waiting::default();
-        waiting.put(at(0), &waiter(1, 1));
-        waiting.put(at(0), &waiter(1, 2));
-        waiting.put(Duration::from_millis(499), &waiter(1, 2));
-        assert_eq!(all(&mut waiting, at(1)), [waiter(1, 1), waiter(1, 2)]);
+    fn network_duplicate_is_not_treated_as_a_retransmission() {
+        let mut waiting = SccrqQueue::default();
+        waiting.put(at(0), &sccrq(1, 1));
+        waiting.put(at(0), &sccrq(1, 2));
+        waiting.put(Duration::from_millis(499), &sccrq(1, 2));
+        assert_eq!(all(&mut waiting, at(1)), [sccrq(1, 1), sccrq(1, 2)]);
     }
 
     #[test]
-    fn a_long_message_does_not_wait() {
-        let mut waiting = Waiting::default();
-        let mut long = waiter(1, 1);
-        long.datagram.resize(WAITING_OCTETS_MAX + 1, 0);
+    fn oversized_message_is_not_queued() {
+        let mut waiting = SccrqQueue::default();
+        let mut long = sccrq(1, 1);
+        long.datagram.resize(WAITING_BYTES_MAX + 1, 0);
         assert!(!waiting.put(at(0), &long));
         long.datagram.pop();
         assert!(waiting.put(at(0), &long));
     }
 
     #[test]
-    fn a_source_that_floods_makes_room_for_others_and_takes_none_of_theirs() {
-        let mut waiting = Waiting::default();
+    fn flooding_source_is_evicted_first_and_cannot_evict_others() {
+        let mut waiting = SccrqQueue::default();
         for message in 0..2_000 {
-            let room = waiting.put(at(0), &waiter(0, message));
+            let room = waiting.put(at(0), &sccrq(0, message));
             assert_eq!(room, message < WAITING_PER_SOURCE_MAX as u32);
         }
         let others = (WAITING_MAX - WAITING_PER_SOURCE_MAX) as u32;
         for number in 1..=others + 10 {
-            assert!(waiting.put(at(0), &waiter(number, 0)));
+            assert!(waiting.put(at(0), &sccrq(number, 0)));
         }
         assert_eq!(waiting.len(), WAITING_MAX);
-        assert!(!waiting.put(at(0), &waiter(0, 5_000)), "it has the most itself");
+        assert!(!waiting.put(at(0), &sccrq(0, 5_000)), "it has the most itself");
         for number in 1..=others + 10 {
             assert!(waiting.has(source(number)));
         }

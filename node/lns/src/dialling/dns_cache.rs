@@ -9,15 +9,15 @@ use crate::dialling::endpoint::is_unicast;
 
 /// How long addresses are used before the name is resolved again. The system resolver does not report the
 /// TTL.
-const FRESH: Duration = Duration::from_secs(60);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 /// How long addresses are still used while their name cannot be resolved.
-const STALE: Duration = Duration::from_secs(600);
+const MAX_STALE_AGE: Duration = Duration::from_secs(600);
 /// The shortest time between two lookups of one name.
-const PAUSE: Duration = Duration::from_secs(2);
+const MIN_LOOKUP_INTERVAL: Duration = Duration::from_secs(2);
 /// How long callers wait for a lookup.
-const WAIT: Duration = Duration::from_secs(5);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The shorter timeout after a failed lookup, so that a DNS outage does not delay every call.
-const WAIT_AFTER_FAILURE: Duration = Duration::from_secs(1);
+const LOOKUP_TIMEOUT_AFTER_FAILURE: Duration = Duration::from_secs(1);
 /// Maximum concurrent lookups. Further lookups are deferred.
 pub const LOOKUPS_MAX: usize = 32;
 /// Maximum cached names. The least recently resolved name is evicted.
@@ -27,7 +27,7 @@ const ADDRESSES_MAX: usize = 16;
 
 /// The cached result for a DNS name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Answer {
+pub struct CachedAddresses {
     /// The sorted addresses from the last successful lookup.
     pub addresses: Vec<IpAddr>,
     /// Whether a lookup is pending and has not timed out.
@@ -41,7 +41,7 @@ pub struct Answer {
 pub enum Lookup {
     /// The cache is fresh, or a lookup is running.
     NotNeeded,
-    /// The caller must resolve the name and call [`Names::handle_result`].
+    /// The caller must resolve the name and call [`DnsCache::handle_result`].
     Start,
     /// [`LOOKUPS_MAX`] lookups are running: ask again later.
     Deferred,
@@ -49,7 +49,7 @@ pub enum Lookup {
 
 /// Caches the addresses of DNS names, and limits concurrent lookups.
 #[derive(Debug, Default)]
-pub struct Names {
+pub struct DnsCache {
     entries: BTreeMap<Arc<str>, Entry>,
     running: usize,
 }
@@ -64,7 +64,7 @@ struct Entry {
     usable_until: Duration,
 }
 
-impl Names {
+impl DnsCache {
     /// Starts a lookup if the name is unknown or its addresses are old.
     pub fn refresh(&mut self, now: Duration, host: &Arc<str>) -> Lookup {
         let known = self.entries.get(host);
@@ -84,18 +84,21 @@ impl Names {
     }
 
     /// Returns the cached result for `host`.
-    pub fn answer(&self, now: Duration, host: &str) -> Answer {
+    pub fn answer(&self, now: Duration, host: &str) -> CachedAddresses {
         let Some(entry) = self.entries.get(host) else {
-            return Answer {
+            return CachedAddresses {
                 is_pending: true,
-                ..Answer::default()
+                ..CachedAddresses::default()
             };
         };
-        let wait = entry.error.as_ref().map_or(WAIT, |_| WAIT_AFTER_FAILURE);
+        let wait = entry
+            .error
+            .as_ref()
+            .map_or(LOOKUP_TIMEOUT, |_| LOOKUP_TIMEOUT_AFTER_FAILURE);
         let is_pending = entry.is_running && now < entry.started + wait;
         let timeout =
             || (entry.is_running && !is_pending).then(|| "the DNS server does not answer".to_owned());
-        Answer {
+        CachedAddresses {
             addresses: match now < entry.usable_until {
                 true => entry.addresses.clone(),
                 false => Vec::new(),
@@ -119,16 +122,16 @@ impl Names {
                 addresses.dedup();
                 addresses.truncate(ADDRESSES_MAX);
                 (entry.addresses, entry.error) = (addresses, None);
-                (entry.fresh_until, entry.usable_until) = (now + FRESH, now + STALE);
+                (entry.fresh_until, entry.usable_until) = (now + REFRESH_INTERVAL, now + MAX_STALE_AGE);
             }
-            Err(error) => (entry.error, entry.fresh_until) = (Some(error), now + PAUSE),
+            Err(error) => (entry.error, entry.fresh_until) = (Some(error), now + MIN_LOOKUP_INTERVAL),
         }
     }
 
     /// Marks a name for a new lookup because one of its addresses failed. The DNS record may have changed.
     pub fn expire(&mut self, host: &str) {
         if let Some(entry) = self.entries.get_mut(host) {
-            entry.fresh_until = entry.fresh_until.min(entry.started + PAUSE);
+            entry.fresh_until = entry.fresh_until.min(entry.started + MIN_LOOKUP_INTERVAL);
         }
     }
 
@@ -153,7 +156,7 @@ mod tests {
 
     #[test]
     fn a_name_is_resolved_once_and_again_when_it_is_old_or_has_failed() {
-        let (mut names, host) = (Names::default(), Arc::from("lns.example"));
+        let (mut names, host) = (DnsCache::default(), Arc::from("lns.example"));
         assert_eq!(names.refresh(at(0), &host), Lookup::Start);
         assert_eq!(names.refresh(at(0), &host), Lookup::NotNeeded);
         assert!(names.answer(at(0), &host).is_pending);
@@ -169,7 +172,7 @@ mod tests {
 
     #[test]
     fn old_addresses_bridge_a_dns_outage_for_a_limited_time() {
-        let (mut names, host) = (Names::default(), Arc::from("lns.example"));
+        let (mut names, host) = (DnsCache::default(), Arc::from("lns.example"));
         names.refresh(at(0), &host);
         names.handle_result(at(0), &host, Ok(vec![A]));
         names.refresh(at(100), &host);
@@ -182,7 +185,7 @@ mod tests {
 
     #[test]
     fn lookups_and_names_are_limited() {
-        let mut names = Names::default();
+        let mut names = DnsCache::default();
         let host = |number: usize| Arc::from(format!("lns{number}.example"));
         for number in 0..LOOKUPS_MAX {
             assert_eq!(names.refresh(at(0), &host(number)), Lookup::Start);

@@ -27,7 +27,7 @@ pub enum Endpoint {
 
 /// Why a text is not an [`Endpoint`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum BadEndpoint {
+pub enum ParseEndpointError {
     /// The text is neither an address nor a DNS name.
     Syntax,
     /// The address or the port cannot be the destination of a tunnel.
@@ -61,19 +61,19 @@ impl Endpoint {
 }
 
 impl FromStr for Endpoint {
-    type Err = BadEndpoint;
+    type Err = ParseEndpointError;
 
-    fn from_str(text: &str) -> Result<Self, BadEndpoint> {
+    fn from_str(text: &str) -> Result<Self, ParseEndpointError> {
         let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
         let without_port = bare.unwrap_or(text).parse();
         let without_port = without_port.map(|ip: IpAddr| SocketAddr::new(ip, UDP_PORT));
         let endpoint = match without_port.or_else(|_| text.parse()) {
             Ok(address) if is_unicast(address.ip()) => Self::Address(address),
-            Ok(_) => return Err(BadEndpoint::NoDestination),
-            Err(_) => name(text).ok_or(BadEndpoint::Syntax)?,
+            Ok(_) => return Err(ParseEndpointError::NoDestination),
+            Err(_) => parse_dns_endpoint(text).ok_or(ParseEndpointError::Syntax)?,
         };
         match endpoint.port() {
-            0 => Err(BadEndpoint::NoDestination),
+            0 => Err(ParseEndpointError::NoDestination),
             _ => Ok(endpoint),
         }
     }
@@ -119,7 +119,7 @@ pub fn is_host_name(text: &str) -> bool {
             .is_some_and(|last| last.contains(|c: char| c.is_ascii_alphabetic()))
 }
 
-fn name(text: &str) -> Option<Endpoint> {
+fn parse_dns_endpoint(text: &str) -> Option<Endpoint> {
     let (host, port) = match text.split_once(':') {
         Some((host, port)) => (host, port.parse().ok()?),
         None => (text, UDP_PORT),
@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_and_names_with_and_without_a_port() {
+    fn parses_addresses_and_names_with_and_without_a_port() {
         for (text, expected) in [
             ("192.0.2.1", Ok("192.0.2.1:1701")),
             ("192.0.2.1:1702", Ok("192.0.2.1:1702")),
@@ -144,13 +144,13 @@ mod tests {
             ("[2001:db8::1]:1702", Ok("[2001:db8::1]:1702")),
             ("LNS.Example", Ok("lns.example:1701")),
             ("lns.example.:1702", Ok("lns.example.:1702")),
-            ("192.0.2.300", Err(BadEndpoint::Syntax)),
-            ("lns example", Err(BadEndpoint::Syntax)),
-            ("lns.example:70000", Err(BadEndpoint::Syntax)),
-            ("", Err(BadEndpoint::Syntax)),
-            ("0.0.0.0", Err(BadEndpoint::NoDestination)),
-            ("224.0.0.1", Err(BadEndpoint::NoDestination)),
-            ("lns.example:0", Err(BadEndpoint::NoDestination)),
+            ("192.0.2.300", Err(ParseEndpointError::Syntax)),
+            ("lns example", Err(ParseEndpointError::Syntax)),
+            ("lns.example:70000", Err(ParseEndpointError::Syntax)),
+            ("", Err(ParseEndpointError::Syntax)),
+            ("0.0.0.0", Err(ParseEndpointError::NoDestination)),
+            ("224.0.0.1", Err(ParseEndpointError::NoDestination)),
+            ("lns.example:0", Err(ParseEndpointError::NoDestination)),
         ] {
             let parsed = text.parse::<Endpoint>().map(|endpoint| endpoint.to_string());
             assert_eq!(parsed, expected.map(str::to_owned), "{text}");

@@ -9,13 +9,13 @@ use std::time::Duration;
 use holdfast_cluster::records::Reason;
 use holdfast_protocol::{Secret, TunnelId};
 
-use crate::dialling::dns_cache::Names;
+use crate::dialling::dns_cache::DnsCache;
 use crate::subscriber_profile::Priority;
 
 /// How long an LNS that did not answer is tried last.
-const TRIED_LAST: Duration = Duration::from_secs(30);
+const UNRESPONSIVE_PENALTY: Duration = Duration::from_secs(30);
 /// A proposed tunnel that is not in the session table after this time never will be.
-const OPENING: Duration = Duration::from_secs(1);
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long an LNS is not dialled after it has refused a tunnel.
 const FIRST_HOLD_DOWN: Duration = Duration::from_secs(5);
 /// The hold-down after each further refusal. It is short enough that calls succeed within 15 s once the LNS
@@ -23,25 +23,25 @@ const FIRST_HOLD_DOWN: Duration = Duration::from_secs(5);
 const HOLD_DOWN: Duration = Duration::from_secs(10);
 /// If an LNS closes a tunnel within this time and has answered no call, the tunnel is treated as refused. The
 /// LNS can check our secret only in the SCCCN, when the tunnel is already established on this side.
-const YOUNG: Duration = Duration::from_secs(15);
+const REFUSAL_WINDOW: Duration = Duration::from_secs(15);
 /// Maximum entries in each map. The oldest entry is evicted.
 const ENTRIES_MAX: usize = 4_096;
 
 /// The secret shared with an LNS, and the host name that we send to it.
-pub type Offer = (Option<Secret>, Option<String>);
+pub type TunnelCredentials = (Option<Secret>, Option<String>);
 
 /// What sessions must have in common to share a tunnel.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Destination {
     name: String,
     address: SocketAddr,
-    /// A hash of the [`Offer`].
+    /// A hash of the [`TunnelCredentials`].
     credentials: u64,
 }
 
 impl Destination {
     /// `name` is that of a `[[forward]]` or `[[site]]`, or is made from a Tunnel-Assignment-ID.
-    pub fn new(name: &str, address: SocketAddr, (secret, host_name): &Offer) -> Self {
+    pub fn new(name: &str, address: SocketAddr, (secret, host_name): &TunnelCredentials) -> Self {
         let mut hasher = DefaultHasher::new();
         (secret.as_ref().map(Secret::expose), host_name).hash(&mut hasher);
         Self {
@@ -54,9 +54,9 @@ impl Destination {
 
 /// The health of remote LNSs and their tunnels, shared by all shards.
 #[derive(Debug, Default)]
-pub struct Endpoints {
+pub struct EndpointHealth {
     /// The addresses of endpoints that are DNS names.
-    pub names: Names,
+    pub names: DnsCache,
     /// When each LNS last failed to respond.
     silent: BTreeMap<SocketAddr, Duration>,
     /// The value of `choices` when each LNS was last the first choice.
@@ -67,20 +67,20 @@ pub struct Endpoints {
     /// The tunnel that was most recently proposed for each destination, and when.
     opening: BTreeMap<Destination, (Duration, TunnelId)>,
     /// Tunnels that this process has opened. The tunnel ID space bounds the map.
-    opened: BTreeMap<TunnelId, Opened>,
+    opened: BTreeMap<TunnelId, OpenedTunnel>,
     /// When each tunnel stops getting new calls, unless its peer answers first.
     stalls_at: BTreeMap<TunnelId, Duration>,
 }
 
 #[derive(Debug)]
-struct Opened {
+struct OpenedTunnel {
     destination: Destination,
-    offer: Offer,
+    offer: TunnelCredentials,
     at: Duration,
     has_answered_a_call: bool,
 }
 
-impl Endpoints {
+impl EndpointHealth {
     /// Sorts LNSs into the order in which a session tries them: by priority, and round robin within a
     /// priority. Recently unresponsive LNSs come last, ordered by the time of their failure. `place` returns
     /// an LNS's priority and address, with no address for an unresolved name.
@@ -94,7 +94,11 @@ impl Endpoints {
             let (priority, address) = place(lns);
             let silent = address.and_then(|address| self.silent.get(&address).copied());
             let chosen = address.and_then(|address| self.chosen.get(&address).copied());
-            (silent.filter(|since| *since + TRIED_LAST > now), priority, chosen)
+            (
+                silent.filter(|since| *since + UNRESPONSIVE_PENALTY > now),
+                priority,
+                chosen,
+            )
         });
         if let Some(first) = lnss.first().and_then(|lns| place(lns).1) {
             self.choices += 1;
@@ -111,15 +115,22 @@ impl Endpoints {
     /// The tunnel that was just proposed for this destination. Sessions wait for it instead of opening one each.
     pub fn opening(&self, now: Duration, destination: &Destination) -> Option<TunnelId> {
         let (since, tunnel) = self.opening.get(destination)?;
-        (now < *since + OPENING).then_some(*tunnel)
+        (now < *since + PROPOSAL_TIMEOUT).then_some(*tunnel)
     }
 
     /// Records that a tunnel is being proposed.
-    pub fn note_opening(&mut self, now: Duration, tunnel: TunnelId, destination: Destination, offer: Offer) {
-        self.opening.retain(|_, (since, _)| now < *since + OPENING);
+    pub fn note_opening(
+        &mut self,
+        now: Duration,
+        tunnel: TunnelId,
+        destination: Destination,
+        offer: TunnelCredentials,
+    ) {
+        self.opening
+            .retain(|_, (since, _)| now < *since + PROPOSAL_TIMEOUT);
         self.opening.insert(destination.clone(), (now, tunnel));
         self.stalls_at.remove(&tunnel);
-        let opened = Opened {
+        let opened = OpenedTunnel {
             destination,
             offer,
             at: now,
@@ -129,7 +140,7 @@ impl Endpoints {
     }
 
     /// The credentials with which this process opened a tunnel of this name. The session table holds no secrets.
-    pub fn offer_of(&self, tunnel: TunnelId, name: &str) -> Option<Offer> {
+    pub fn offer_of(&self, tunnel: TunnelId, name: &str) -> Option<TunnelCredentials> {
         let opened = self.opened.get(&tunnel)?;
         (opened.destination.name == name).then(|| opened.offer.clone())
     }
@@ -173,8 +184,8 @@ impl Endpoints {
     pub fn note_closed(&mut self, now: Duration, tunnel: TunnelId, refusal: Option<Reason>) {
         self.stalls_at.remove(&tunnel);
         let opened = self.opened.remove(&tunnel);
-        let unused = opened.filter(|opened| !opened.has_answered_a_call && now <= opened.at + YOUNG);
-        if let Some((Opened { destination, .. }, reason)) = unused.zip(refusal) {
+        let unused = opened.filter(|opened| !opened.has_answered_a_call && now <= opened.at + REFUSAL_WINDOW);
+        if let Some((OpenedTunnel { destination, .. }, reason)) = unused.zip(refusal) {
             let hold = match self.refused.contains_key(&destination) {
                 true => HOLD_DOWN,
                 false => FIRST_HOLD_DOWN,
@@ -216,7 +227,7 @@ mod tests {
     }
 
     /// `lnss` are pairs of a preference and the last byte of an address.
-    fn order(endpoints: &mut Endpoints, seconds: u64, lnss: &[(u32, u8)]) -> Vec<u8> {
+    fn order(endpoints: &mut EndpointHealth, seconds: u64, lnss: &[(u32, u8)]) -> Vec<u8> {
         let mut lnss = lnss.to_vec();
         endpoints.sort(at(seconds), &mut lnss, |&(preference, last)| {
             (Priority { preference, group: 0 }, Some(address(last)))
@@ -225,8 +236,8 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_lns_is_tried_last_for_a_while() {
-        let (mut endpoints, lnss) = (Endpoints::default(), [(1, 1), (2, 2), (3, 3)]);
+    fn unresponsive_lns_is_tried_last_for_30_seconds() {
+        let (mut endpoints, lnss) = (EndpointHealth::default(), [(1, 1), (2, 2), (3, 3)]);
         assert_eq!(order(&mut endpoints, 0, &lnss), [1, 2, 3]);
         endpoints.note_silent(at(10), address(2));
         endpoints.note_silent(at(20), address(1));
@@ -237,8 +248,8 @@ mod tests {
     }
 
     #[test]
-    fn lnss_of_equal_priority_take_turns_whatever_other_realms_do() {
-        let mut endpoints = Endpoints::default();
+    fn round_robin_within_a_priority_is_independent_of_other_realms() {
+        let mut endpoints = EndpointHealth::default();
         let mut first = || {
             order(&mut endpoints, 0, &[(1, 8), (1, 9)]);
             order(&mut endpoints, 0, &[(5, 1), (5, 2), (6, 3)])[0]
@@ -248,9 +259,9 @@ mod tests {
 
     #[test]
     fn a_refused_tunnel_holds_down_only_the_same_credentials() {
-        let (mut endpoints, wrong) = (Endpoints::default(), destination(1, "wrong"));
+        let (mut endpoints, wrong) = (EndpointHealth::default(), destination(1, "wrong"));
         for (now, until) in [(0, 5), (5, 15), (15, 25)] {
-            endpoints.note_opening(at(now), TUNNEL, wrong.clone(), Offer::default());
+            endpoints.note_opening(at(now), TUNNEL, wrong.clone(), TunnelCredentials::default());
             endpoints.note_closed(at(now), TUNNEL, Some(Reason::default()));
             assert!(endpoints.refusal(at(until - 1), &wrong).is_some());
             assert!(endpoints.refusal(at(until), &wrong).is_none());
@@ -260,19 +271,19 @@ mod tests {
 
     #[test]
     fn an_lns_that_closes_a_used_or_an_old_tunnel_is_dialled_again_at_once() {
-        let (mut endpoints, lns) = (Endpoints::default(), destination(1, "s"));
-        endpoints.note_opening(at(0), TUNNEL, lns.clone(), Offer::default());
+        let (mut endpoints, lns) = (EndpointHealth::default(), destination(1, "s"));
+        endpoints.note_opening(at(0), TUNNEL, lns.clone(), TunnelCredentials::default());
         endpoints.note_answer(TUNNEL, &lns);
         endpoints.note_closed(at(1), TUNNEL, Some(Reason::default()));
         assert!(endpoints.refusal(at(1), &lns).is_none());
-        endpoints.note_opening(at(1), TUNNEL, lns.clone(), Offer::default());
+        endpoints.note_opening(at(1), TUNNEL, lns.clone(), TunnelCredentials::default());
         endpoints.note_closed(at(60), TUNNEL, Some(Reason::default()));
         assert!(endpoints.refusal(at(60), &lns).is_none());
     }
 
     #[test]
     fn the_tables_are_bounded() {
-        let mut endpoints = Endpoints::default();
+        let mut endpoints = EndpointHealth::default();
         for port in 1..=ENTRIES_MAX as u16 + 10 {
             endpoints.note_silent(Duration::from_millis(port.into()), ([192, 0, 2, 1], port).into());
         }

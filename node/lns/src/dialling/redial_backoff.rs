@@ -3,26 +3,26 @@
 use std::time::Duration;
 
 /// Delay between the first two attempts. It doubles with each further attempt.
-const FIRST: Duration = Duration::from_secs(1);
+const INITIAL_DELAY: Duration = Duration::from_secs(1);
 /// Maximum delay between two attempts.
-const LONGEST: Duration = Duration::from_secs(60);
+const MAX_DELAY: Duration = Duration::from_secs(60);
 /// The backoff is reset when a link has been up for this long.
-const STABLE: Duration = Duration::from_secs(60);
+const RESET_AFTER: Duration = Duration::from_secs(60);
 
 /// Redials immediately, then after 1, 2, 4 and more seconds. A jitter of ±10 % keeps all links to a recovered
 /// peer from reconnecting at the same time.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Patience {
+pub struct RedialBackoff {
     attempts: u32,
     next: Duration,
     up_since: Option<Duration>,
 }
 
-impl Patience {
+impl RedialBackoff {
     /// Records that the link is up.
     pub fn note_up(&mut self, now: Duration) {
         let since = *self.up_since.get_or_insert(now);
-        if now.saturating_sub(since) >= STABLE {
+        if now.saturating_sub(since) >= RESET_AFTER {
             self.attempts = 0;
         }
     }
@@ -33,7 +33,7 @@ impl Patience {
         if now < self.next {
             return false;
         }
-        let wait = (FIRST * (1 << self.attempts.min(6))).min(LONGEST);
+        let wait = (INITIAL_DELAY * (1 << self.attempts.min(6))).min(MAX_DELAY);
         self.attempts = self.attempts.saturating_add(1);
         self.next = now + wait * (90 + u32::from(random % 21)) / 100;
         true
@@ -45,15 +45,15 @@ mod tests {
     use super::*;
 
     /// Returns the times in seconds of all attempts until `end`, if each fails immediately.
-    fn attempts(patience: &mut Patience, from: u64, end: u64) -> Vec<u64> {
+    fn attempts(patience: &mut RedialBackoff, from: u64, end: u64) -> Vec<u64> {
         let all = from * 10..end * 10;
         let dials = all.filter(|tenth| patience.dials(Duration::from_millis(tenth * 100), 10));
         dials.map(|tenth| tenth / 10).collect()
     }
 
     #[test]
-    fn s_213_a_line_that_is_down_is_dialled_less_and_less_often_until_it_has_lasted() {
-        let mut patience = Patience::default();
+    fn s_213_redial_delay_doubles_and_resets_after_a_stable_period() {
+        let mut patience = RedialBackoff::default();
         assert_eq!(
             attempts(&mut patience, 100, 300),
             [100, 101, 103, 107, 115, 131, 163, 223, 283]

@@ -7,14 +7,14 @@ use holdfast_ppp::Seed;
 use ipnet::Ipv6Net;
 
 use super::dhcp6::{Client, Duid};
-use super::packet::{self, Heard};
-use super::{frame, local};
+use super::packet::{self, ReceivedPacket};
+use super::{frame, link_local_address};
 
 /// Wraps the DHCPv6 client's messages in IPv6 packets and PPP frames.
 #[derive(Debug)]
-pub struct Delegation(Client);
+pub struct PrefixDelegationClient(Client);
 
-impl Delegation {
+impl PrefixDelegationClient {
     /// Starts the client once IPV6CP is open on the site's link. `held` is the prefix already stored in the
     /// row.
     pub fn begin(now: Duration, site: &str, held: Option<Ipv6Net>, seed: impl Into<Seed>) -> Self {
@@ -25,7 +25,7 @@ impl Delegation {
     /// lost. Router Advertisements are ignored, because this side is a router.
     pub fn handle_packet(&mut self, now: Duration, duid: Duid, octets: &[u8]) -> bool {
         match packet::parse(octets) {
-            Some(Heard::Answer(message)) => self.0.handle_message(now, duid, message),
+            Some(ReceivedPacket::Answer(message)) => self.0.handle_message(now, duid, message),
             _ => false,
         }
     }
@@ -33,7 +33,7 @@ impl Delegation {
     /// Returns a PPP frame for the remote LNS if one is due. The prefix may expire in this call.
     pub fn handle_timeout(&mut self, now: Duration, duid: Duid, ppp: &PppRow) -> Option<Vec<u8>> {
         let message = self.0.handle_timeout(now, duid)?;
-        Some(frame(&packet::to_servers(local(ppp), &message)))
+        Some(frame(&packet::dhcp_to_servers(link_local_address(ppp), &message)))
     }
 
     /// See [`Client::prefix`].

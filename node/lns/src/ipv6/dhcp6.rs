@@ -27,13 +27,13 @@ use std::net::Ipv6Addr;
 use ipnet::Ipv6Net;
 
 use self::options::{Options, Writer, code, status};
-use super::ra::{PREFERRED_S, VALID_S};
+use super::ra::{PREFERRED_LIFETIME_S, VALID_LIFETIME_S};
 
 pub use client::Client;
 
 /// Maximum size of a reply in bytes: the minimum IPv6 MTU less the IPv6 and UDP headers. IAs that do not fit
 /// are omitted.
-pub const ANSWER_MAX: usize = 1280 - 48;
+pub const REPLY_BYTES_MAX: usize = 1280 - 48;
 
 /// Valid lengths of a client's DUID, in octets (RFC 8415 §11.1).
 const DUID_LENGTH: std::ops::RangeInclusive<usize> = 3..=130;
@@ -111,9 +111,9 @@ struct Request<'a> {
 ///
 /// # Errors
 /// The message must be discarded without a reply.
-pub fn answer(server: &Server<'_>, octets: &[u8]) -> Result<Vec<u8>, Discard> {
+pub fn build_reply(server: &Server<'_>, octets: &[u8]) -> Result<Vec<u8>, Discard> {
     let request = Request::parse(octets).ok_or(Discard::Malformed)?;
-    request.check(server)?;
+    request.check_identifiers(server)?;
     let rapid = request.kind == message::SOLICIT && request.options.find(code::RAPID_COMMIT).is_some();
     let kind = match request.kind {
         message::SOLICIT if !rapid => message::ADVERTISE,
@@ -133,12 +133,14 @@ pub fn answer(server: &Server<'_>, octets: &[u8]) -> Result<Vec<u8>, Discard> {
                 // There is no other server on the link to wait for.
                 reply.option(code::PREFERENCE, &[255]);
             }
-            name_servers(server, &request, &mut reply);
-            associations(server, &request, &mut reply);
+            write_dns_servers(server, &request, &mut reply);
+            write_associations(server, &request, &mut reply);
         }
-        message::INFORMATION_REQUEST => name_servers(server, &request, &mut reply),
+        message::INFORMATION_REQUEST => write_dns_servers(server, &request, &mut reply),
         message::CONFIRM => {
-            let on_link = request.confirms(server.link).ok_or(Discard::NotForUs)?;
+            let on_link = request
+                .are_addresses_on_link(server.link)
+                .ok_or(Discard::NotForUs)?;
             reply.status(if on_link {
                 status::SUCCESS
             } else {
@@ -172,7 +174,7 @@ impl<'a> Request<'a> {
     }
 
     /// Checks the Client and Server Identifier options against the rules for the message type (RFC 8415 §16).
-    fn check(&self, server: &Server<'_>) -> Result<(), Discard> {
+    fn check_identifiers(&self, server: &Server<'_>) -> Result<(), Discard> {
         let ours = self.server == Some(&server.duid.0);
         let right = match self.kind {
             message::SOLICIT | message::CONFIRM | message::REBIND => {
@@ -196,7 +198,7 @@ impl<'a> Request<'a> {
     }
 
     /// Returns the IAID of the IA_PD that gets the prefix.
-    fn chosen(&self, delegated: Ipv6Net) -> Option<[u8; 4]> {
+    fn select_ia_pd(&self, delegated: Ipv6Net) -> Option<[u8; 4]> {
         let mut prefixes = self.associations().filter(|ia| ia.code == code::IA_PD);
         let names = |ia: &Association<'_>| ia.prefixes().any(|prefix| prefix == delegated);
         let first = self.associations().find(|ia| ia.code == code::IA_PD);
@@ -205,7 +207,7 @@ impl<'a> Request<'a> {
 
     /// Returns whether all the client's addresses are on this link, or `None` if the message lists no
     /// address.
-    fn confirms(&self, link: Option<Ipv6Net>) -> Option<bool> {
+    fn are_addresses_on_link(&self, link: Option<Ipv6Net>) -> Option<bool> {
         let mut any = false;
         let mut all = true;
         for address in self.associations().flat_map(|ia| ia.addresses()) {
@@ -249,21 +251,23 @@ impl<'a> Association<'a> {
 }
 
 /// Adds the DNS servers to the reply, unless the client's Option Request option omits them.
-fn name_servers(server: &Server<'_>, request: &Request<'_>, reply: &mut Writer) {
-    let wants = request.options.find(code::REQUESTED).is_none_or(|codes| {
+fn write_dns_servers(server: &Server<'_>, request: &Request<'_>, reply: &mut Writer) {
+    let wants = request.options.find(code::OPTION_REQUEST).is_none_or(|codes| {
         codes
             .chunks_exact(2)
-            .any(|code| code == code::NAME_SERVERS.to_be_bytes())
+            .any(|code| code == code::DNS_SERVERS.to_be_bytes())
     });
     if wants && !server.dns.is_empty() {
         let addresses: Vec<u8> = server.dns.iter().flat_map(|dns| dns.octets()).collect();
-        reply.option(code::NAME_SERVERS, &addresses);
+        reply.option(code::DNS_SERVERS, &addresses);
     }
 }
 
 /// Adds an IA to the reply for each IA in the request.
-fn associations(server: &Server<'_>, request: &Request<'_>, reply: &mut Writer) {
-    let mut chosen = server.delegated.and_then(|delegated| request.chosen(delegated));
+fn write_associations(server: &Server<'_>, request: &Request<'_>, reply: &mut Writer) {
+    let mut chosen = server
+        .delegated
+        .and_then(|delegated| request.select_ia_pd(delegated));
     let renews = matches!(request.kind, message::RENEW | message::REBIND);
     for ia in request.associations() {
         let mut value = ia.id.to_vec();
@@ -275,14 +279,14 @@ fn associations(server: &Server<'_>, request: &Request<'_>, reply: &mut Writer) 
         } else if let Some(delegated) = server.delegated.filter(|_| chosen == Some(ia.id)) {
             // If two IAs have the same IAID, only the first gets the prefix.
             chosen = None;
-            for lifetime in [PREFERRED_S / 2, PREFERRED_S / 5 * 4] {
+            for lifetime in [PREFERRED_LIFETIME_S / 2, PREFERRED_LIFETIME_S / 5 * 4] {
                 value.extend_from_slice(&lifetime.to_be_bytes());
             }
-            options::put_prefix(&mut value, delegated, PREFERRED_S, VALID_S);
-            take_back(&mut value, ia, Some(delegated), renews);
+            options::put_prefix(&mut value, delegated, PREFERRED_LIFETIME_S, VALID_LIFETIME_S);
+            revoke_other_prefixes(&mut value, ia, Some(delegated), renews);
         } else {
             value.extend_from_slice(&[0; 8]);
-            take_back(&mut value, ia, None, renews);
+            revoke_other_prefixes(&mut value, ia, None, renews);
             options::put_status(
                 &mut value,
                 if renews {
@@ -292,7 +296,7 @@ fn associations(server: &Server<'_>, request: &Request<'_>, reply: &mut Writer) 
                 },
             );
         }
-        if reply.length() + 4 + value.len() > ANSWER_MAX {
+        if reply.length() + 4 + value.len() > REPLY_BYTES_MAX {
             return;
         }
         reply.option(ia.code, &value);
@@ -301,11 +305,11 @@ fn associations(server: &Server<'_>, request: &Request<'_>, reply: &mut Writer) 
 
 /// Revokes the prefixes that the client renews but does not own, with lifetimes of zero. In a Solicit or
 /// Request, such prefixes are only hints and are ignored.
-fn take_back(value: &mut Vec<u8>, ia: Association<'_>, keeps: Option<Ipv6Net>, renews: bool) {
+fn revoke_other_prefixes(value: &mut Vec<u8>, ia: Association<'_>, keeps: Option<Ipv6Net>, renews: bool) {
     /// Maximum per IA. A client has only a few prefixes.
-    const TAKEN_BACK_MAX: usize = 8;
+    const REVOKED_PREFIXES_MAX: usize = 8;
     let others = ia.prefixes().filter(|prefix| Some(*prefix) != keeps);
-    for prefix in others.take(if renews { TAKEN_BACK_MAX } else { 0 }) {
+    for prefix in others.take(if renews { REVOKED_PREFIXES_MAX } else { 0 }) {
         options::put_prefix(value, prefix, 0, 0);
     }
 }

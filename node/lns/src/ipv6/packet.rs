@@ -11,7 +11,7 @@ const HOP_LIMIT: u8 = 255;
 
 const ROUTER_SOLICITATION: u8 = 133;
 /// Length of a Router Solicitation without options, in octets.
-const SOLICITATION: usize = 8;
+const SOLICITATION_LENGTH: usize = 8;
 
 const UDP_HEADER: usize = 8;
 const CLIENT_PORT: u16 = 546;
@@ -23,7 +23,7 @@ const UDP_CHECKSUM: usize = 6;
 
 /// A packet received from the PPP peer.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Heard<'a> {
+pub(super) enum ReceivedPacket<'a> {
     RouterSolicitation,
     /// A DHCPv6 message from a subscriber to our server.
     Dhcp {
@@ -35,7 +35,7 @@ pub(super) enum Heard<'a> {
 }
 
 /// Parses an IPv6 packet. Returns `None` if it is corrupt, or is neither a Router Solicitation nor DHCPv6.
-pub(super) fn parse(octets: &[u8]) -> Option<Heard<'_>> {
+pub(super) fn parse(octets: &[u8]) -> Option<ReceivedPacket<'_>> {
     let (header, rest) = octets.split_first_chunk::<IPV6_HEADER>()?;
     let payload = rest.get(..usize::from(u16::from_be_bytes([header[4], header[5]])))?;
     let (addresses, next) = (&header[8..IPV6_HEADER], header[6]);
@@ -45,9 +45,9 @@ pub(super) fn parse(octets: &[u8]) -> Option<Heard<'_>> {
     }
     match next {
         ICMPV6 => {
-            let right = header[7] == HOP_LIMIT && payload.len() >= SOLICITATION;
+            let right = header[7] == HOP_LIMIT && payload.len() >= SOLICITATION_LENGTH;
             let solicits = right && payload[..2] == [ROUTER_SOLICITATION, 0];
-            solicits.then_some(Heard::RouterSolicitation)
+            solicits.then_some(ReceivedPacket::RouterSolicitation)
         }
         UDP => {
             let (udp, message) = payload.split_first_chunk::<UDP_HEADER>()?;
@@ -55,11 +55,11 @@ pub(super) fn parse(octets: &[u8]) -> Option<Heard<'_>> {
             let whole = usize::from(word(4)) == payload.len() && word(UDP_CHECKSUM) != 0;
             let source = <[u8; 16]>::try_from(&addresses[..16]).ok()?;
             match (word(0), word(2)) {
-                (_, SERVER_PORT) if whole => Some(Heard::Dhcp {
+                (_, SERVER_PORT) if whole => Some(ReceivedPacket::Dhcp {
                     from: source.into(),
                     message,
                 }),
-                (SERVER_PORT, CLIENT_PORT) if whole => Some(Heard::Answer(message)),
+                (SERVER_PORT, CLIENT_PORT) if whole => Some(ReceivedPacket::Answer(message)),
                 _ => None,
             }
         }
@@ -73,12 +73,12 @@ pub(super) fn icmp(from: Ipv6Addr, to: Ipv6Addr, message: Vec<u8>) -> Vec<u8> {
 }
 
 /// Wraps a DHCPv6 server message in UDP and IPv6.
-pub(super) fn dhcp(from: Ipv6Addr, to: Ipv6Addr, message: &[u8]) -> Vec<u8> {
+pub(super) fn dhcp_to_client(from: Ipv6Addr, to: Ipv6Addr, message: &[u8]) -> Vec<u8> {
     datagram([SERVER_PORT, CLIENT_PORT], from, to, message)
 }
 
 /// Wraps a DHCPv6 client message in UDP and IPv6, addressed to all servers (RFC 8415 §7.1).
-pub(super) fn to_servers(from: Ipv6Addr, message: &[u8]) -> Vec<u8> {
+pub(super) fn dhcp_to_servers(from: Ipv6Addr, message: &[u8]) -> Vec<u8> {
     let servers = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 1, 2);
     datagram([CLIENT_PORT, SERVER_PORT], from, servers, message)
 }
@@ -138,14 +138,17 @@ mod tests {
     }
 
     #[test]
-    fn a_solicitation_of_the_link_itself_is_heard() {
-        assert_eq!(parse(&solicitation(255)), Some(Heard::RouterSolicitation));
+    fn router_solicitation_requires_hop_limit_255() {
+        assert_eq!(
+            parse(&solicitation(255)),
+            Some(ReceivedPacket::RouterSolicitation)
+        );
         assert_eq!(parse(&solicitation(254)), None, "it was forwarded");
     }
 
     #[test]
-    fn a_datagram_to_the_servers_port_is_heard() {
-        let expected = Heard::Dhcp {
+    fn datagram_to_the_server_port_is_parsed_as_dhcpv6() {
+        let expected = ReceivedPacket::Dhcp {
             from: SUBSCRIBER,
             message: b"message",
         };
@@ -154,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_packet_is_not() {
+    fn corrupt_packet_is_rejected() {
         for packet in [solicitation(255), datagram(546, 547)] {
             for at in [0, 5, 20, packet.len() - 1] {
                 let mut damaged = packet.clone();
@@ -166,8 +169,8 @@ mod tests {
     }
 
     #[test]
-    fn what_we_say_has_a_good_checksum() {
-        let packet = dhcp(LNS, SUBSCRIBER, b"reply");
+    fn sent_packets_have_valid_checksums() {
+        let packet = dhcp_to_client(LNS, SUBSCRIBER, b"reply");
         let sliced = SlicedPacket::from_ip(&packet).expect("well formed");
         let Some(TransportSlice::Udp(udp)) = sliced.transport else {
             panic!("not UDP")

@@ -20,9 +20,9 @@ use super::super::entropy::Entropy;
 use super::MIN_MTU;
 
 /// Number of unsolicited advertisements after the link opens. Several are sent in case one is lost.
-const INITIAL: u8 = 3;
+const INITIAL_ADVERTISEMENTS: u8 = 3;
 /// Delay before the first advertisement, which gives the subscriber time to set up its interface.
-const FIRST: Duration = Duration::from_secs(1);
+const FIRST_DELAY: Duration = Duration::from_secs(1);
 /// Maximum interval between the initial advertisements.
 const INITIAL_INTERVAL: Duration = Duration::from_secs(16);
 /// Bounds of the random interval between later advertisements.
@@ -38,13 +38,13 @@ const ROUTER_LIFETIME_S: u16 = 9000;
 /// The valid lifetime of a prefix in seconds. It is longer than any outage that sessions survive. It is
 /// shorter than the RFC's default of a month, because the prefix may go to another subscriber after a
 /// reconnect.
-pub const VALID_S: u32 = 86_400;
-/// The preferred lifetime of a prefix in seconds, chosen for the same reasons as [`VALID_S`].
-pub const PREFERRED_S: u32 = 14_400;
+pub const VALID_LIFETIME_S: u32 = 86_400;
+/// The preferred lifetime of a prefix in seconds, chosen for the same reasons as [`VALID_LIFETIME_S`].
+pub const PREFERRED_LIFETIME_S: u32 = 14_400;
 
 const ROUTER_ADVERTISEMENT: u8 = 134;
 const HOP_LIMIT: u8 = 64;
-const OTHER: u8 = 0x40;
+const OTHER_CONFIG_FLAG: u8 = 0x40;
 const PREFIX_INFORMATION: u8 = 3;
 const ON_LINK_AUTONOMOUS: u8 = 0xc0;
 const MTU: u8 = 5;
@@ -66,13 +66,13 @@ pub struct Advertisement {
 impl Advertisement {
     /// Encodes the ICMPv6 message, with a zero checksum.
     pub fn encode(&self) -> Vec<u8> {
-        let flags = if self.other { OTHER } else { 0 };
+        let flags = if self.other { OTHER_CONFIG_FLAG } else { 0 };
         let mut message = vec![ROUTER_ADVERTISEMENT, 0, 0, 0, HOP_LIMIT, flags];
         message.extend_from_slice(&ROUTER_LIFETIME_S.to_be_bytes());
         message.extend_from_slice(&[0; 8]);
         if let Some(prefix) = self.prefix {
             message.extend_from_slice(&[PREFIX_INFORMATION, 4, prefix.prefix_len(), ON_LINK_AUTONOMOUS]);
-            for word in [VALID_S, PREFERRED_S, 0] {
+            for word in [VALID_LIFETIME_S, PREFERRED_LIFETIME_S, 0] {
                 message.extend_from_slice(&word.to_be_bytes());
             }
             message.extend_from_slice(&prefix.network().octets());
@@ -106,9 +106,9 @@ impl Schedule {
     /// Starts the schedule for a link that has just opened.
     pub fn begin(now: Duration, entropy: Entropy) -> Self {
         Self {
-            next: now + FIRST,
+            next: now + FIRST_DELAY,
             last: None,
-            left: INITIAL,
+            left: INITIAL_ADVERTISEMENTS,
             entropy,
         }
     }
@@ -120,7 +120,7 @@ impl Schedule {
             left: 0,
             ..Self::begin(now, entropy)
         };
-        schedule.next = now + schedule.within(Duration::ZERO, MAX_INTERVAL);
+        schedule.next = now + schedule.random_between(Duration::ZERO, MAX_INTERVAL);
         schedule
     }
 
@@ -131,7 +131,7 @@ impl Schedule {
 
     /// Schedules the reply to a Router Solicitation.
     pub fn solicited(&mut self, now: Duration) {
-        let delay = self.within(Duration::ZERO, MAX_DELAY);
+        let delay = self.random_between(Duration::ZERO, MAX_DELAY);
         let earliest = self.last.map_or(now, |last| last + MIN_DELAY_BETWEEN);
         self.next = self.next.min((now + delay).max(earliest));
     }
@@ -143,7 +143,7 @@ impl Schedule {
         }
         self.last = Some(now);
         self.left = self.left.saturating_sub(1);
-        let interval = self.within(MIN_INTERVAL, MAX_INTERVAL);
+        let interval = self.random_between(MIN_INTERVAL, MAX_INTERVAL);
         self.next = now
             + match self.left {
                 0 => interval,
@@ -152,7 +152,7 @@ impl Schedule {
         true
     }
 
-    fn within(&mut self, least: Duration, most: Duration) -> Duration {
+    fn random_between(&mut self, least: Duration, most: Duration) -> Duration {
         let range = (most - least).as_millis() as u64;
         least + Duration::from_millis(self.entropy.next_u64() % (range + 1))
     }
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn the_octets_on_the_wire() {
+    fn advertisement_wire_format() {
         let advertisement = Advertisement {
             prefix: Some("2001:db8:1::/64".parse().expect("a prefix")),
             mtu: 1492,
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn what_there_is_not_is_not_said() {
+    fn options_without_a_usable_value_are_omitted() {
         let nothing = Advertisement {
             prefix: None,
             mtu: 1279,
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn three_at_first_and_then_one_in_ten_minutes_at_most() {
+    fn three_initial_advertisements_then_one_every_200_to_600_seconds() {
         for seed in 0..50 {
             let times = times(Schedule::begin(seconds(100), Entropy::new(seed)), seconds(7300));
             assert_eq!(times[..3], [seconds(101), seconds(117), seconds(133)]);
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_takeover_all_speak_at_times_of_their_own() {
+    fn advertisements_are_spread_out_after_a_failover() {
         let first = |seed| Schedule::go_on(seconds(100), Entropy::new(seed)).next();
         let mut firsts: Vec<_> = (0..1000).map(first).collect();
         assert!(firsts.iter().all(|at| *at <= seconds(100) + MAX_INTERVAL));
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_solicitation_is_answered_soon_and_a_flood_of_them_seldom() {
+    fn solicitations_are_answered_promptly_but_rate_limited() {
         let mut schedule = Schedule::go_on(seconds(100), Entropy::new(1));
         schedule.solicited(seconds(101));
         assert!(schedule.next() <= seconds(101) + MAX_DELAY);

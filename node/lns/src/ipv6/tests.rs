@@ -41,7 +41,7 @@ fn duid() -> Duid {
 }
 
 /// The IPv6 packet in a frame: next header, hop limit, source, destination, payload.
-fn sent(answer: &Answer) -> (u8, u8, Ipv6Addr, Ipv6Addr, Vec<u8>) {
+fn sent(answer: &Ipv6Output) -> (u8, u8, Ipv6Addr, Ipv6Addr, Vec<u8>) {
     let octets = answer.frame.as_ref().expect("a frame");
     let frame = Frame::parse(octets).expect("a frame");
     assert_eq!(frame.protocol, 0x0057);
@@ -70,9 +70,9 @@ fn dhcp(message: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn the_advertisement_comes_from_our_address_on_the_link_and_says_what_the_row_does() {
-    let mut services = Services::begin(SECOND, 1);
-    assert_eq!(services.handle_timeout(SECOND, &row()), Answer::default());
+fn advertisement_has_our_link_local_source_and_the_rows_values() {
+    let mut services = Ipv6Services::begin(SECOND, 1);
+    assert_eq!(services.handle_timeout(SECOND, &row()), Ipv6Output::default());
     let answer = services.handle_timeout(services.poll_timeout(), &row());
     let (next, hop_limit, from, to, message) = sent(&answer);
     assert_eq!((next, hop_limit), (58, 255));
@@ -92,14 +92,14 @@ fn the_advertisement_comes_from_our_address_on_the_link_and_says_what_the_row_do
 }
 
 #[test]
-fn a_product_may_lower_the_mtu_and_no_name_servers_leave_dhcpv6_out() {
+fn policy_lowers_the_mtu_and_o_flag_needs_dns_or_a_delegated_prefix() {
     let mut row = row();
     row.dns6.clear();
     row.service = Some(holdfast_cluster::records::Service {
         mtu: 1300,
         ..Default::default()
     });
-    let mut services = Services::begin(SECOND, 1);
+    let mut services = Ipv6Services::begin(SECOND, 1);
     let answer = services.handle_timeout(services.poll_timeout(), &row);
     assert_eq!(sent(&answer).4[5], 0x40, "it still has a prefix to delegate");
     row.delegated_prefix = None;
@@ -114,8 +114,8 @@ fn a_product_may_lower_the_mtu_and_no_name_servers_leave_dhcpv6_out() {
 }
 
 #[test]
-fn a_solicitation_brings_one_forward() {
-    let mut services = Services::go_on(SECOND, 1);
+fn solicitation_triggers_an_early_advertisement() {
+    let mut services = Ipv6Services::go_on(SECOND, 1);
     let mut packet = Vec::new();
     PacketBuilder::ipv6(SUBSCRIBER.octets(), [0xff; 16], 255)
         .icmpv6(Icmpv6Type::RouterSolicitation)
@@ -127,8 +127,8 @@ fn a_solicitation_brings_one_forward() {
 }
 
 #[test]
-fn dhcpv6_is_answered_to_the_client_itself() {
-    let mut services = Services::begin(SECOND, 1);
+fn dhcpv6_reply_is_unicast_to_the_client() {
+    let mut services = Ipv6Services::begin(SECOND, 1);
     let solicit = [
         &[1, 1, 2, 3, 0, 1, 0, 3, 0, 3, 7][..],
         &[0, 25, 0, 12, 0, 0, 0, 5],
@@ -145,8 +145,8 @@ fn dhcpv6_is_answered_to_the_client_itself() {
 }
 
 #[test]
-fn what_is_wrong_is_counted_and_dropped() {
-    let mut services = Services::begin(SECOND, 1);
+fn invalid_packets_are_counted_and_dropped() {
+    let mut services = Ipv6Services::begin(SECOND, 1);
     let mut count = |octets: &[u8]| {
         let answer = services.handle_packet(SECOND, &row(), duid(), octets);
         assert_eq!(answer.frame, None);
@@ -158,7 +158,7 @@ fn what_is_wrong_is_counted_and_dropped() {
 }
 
 /// Restores a session from its row.
-fn born(row: PppRow, seed: u64) -> Session {
+fn restore_session(row: PppRow, seed: u64) -> Session {
     let row = SessionRow {
         session_id: 5,
         peer_session_id: 6,
@@ -189,7 +189,7 @@ fn frames(session: &mut Session) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn whoever_has_the_row_renews_what_another_node_has_delegated() {
+fn any_node_renews_a_delegated_prefix_from_the_row() {
     let renew = |kind: u8, server: bool| {
         let solicit = [
             0, 1, 0, 3, 0, 3, 7, 0, 25, 0, 12, 0, 0, 0, 5, 0, 0, 0, 0, 0, 0, 0, 0,
@@ -197,7 +197,7 @@ fn whoever_has_the_row_renews_what_another_node_has_delegated() {
         let mut message = [&[kind, 1, 2, 3][..], &solicit].concat();
         if server {
             let mut named = vec![];
-            let mut session = born(row(), 1);
+            let mut session = restore_session(row(), 1);
             session.handle_input(
                 now(SECOND),
                 &frame(&dhcp(&[&[1, 1, 2, 3][..], &solicit].concat())),
@@ -216,7 +216,7 @@ fn whoever_has_the_row_renews_what_another_node_has_delegated() {
     for (kind, server) in [(5, true), (6, false)] {
         let message = frame(&dhcp(&renew(kind, server)));
         let [one, two] = [1, 2].map(|seed| {
-            let mut session = born(row(), seed);
+            let mut session = restore_session(row(), seed);
             session.handle_input(now(SECOND), &message);
             frames(&mut session)
         });
@@ -230,8 +230,8 @@ fn whoever_has_the_row_renews_what_another_node_has_delegated() {
 }
 
 #[test]
-fn after_a_takeover_advertisements_go_on_and_without_ipv6cp_there_are_none() {
-    let mut session = born(row(), 1);
+fn advertisements_resume_after_failover_and_dhcpv6_needs_open_ipv6cp() {
+    let mut session = restore_session(row(), 1);
     let mut advertised = 0;
     while let Some(at) = session.poll_timeout().filter(|at| *at < SECOND * 3600) {
         session.handle_timeout(now(at));
@@ -251,7 +251,7 @@ fn after_a_takeover_advertisements_go_on_and_without_ipv6cp_there_are_none() {
         peer: vec![100, 64, 0, 2],
         ..NcpRow::default()
     });
-    let mut session = born(closed, 1);
+    let mut session = restore_session(closed, 1);
     session.handle_input(now(SECOND), &frame(&dhcp(&[11, 1, 2, 3])));
     assert_eq!(frames(&mut session), Vec::<Vec<u8>>::new());
 }

@@ -24,7 +24,7 @@ const SETTLING_ROUNDS: u32 = 2;
 const ECHOES_MIN: u32 = 2;
 
 /// How long an audit waits for a lease before it tries again.
-const POSTPONEMENT: Duration = Duration::from_millis(500);
+const LEASE_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Merges two pending audits into one that covers both periods.
 pub fn merge(one: AuditDue, other: AuditDue) -> AuditDue {
@@ -79,7 +79,7 @@ pub struct Audit {
     proof_from: Duration,
     interval: Duration,
     echoes: u32,
-    silent: BTreeSet<Silent>,
+    silent: BTreeSet<UnverifiedSession>,
     postponed_until: Duration,
     /// The audit outlasts its last action, so that accounting still sees it when the session's removal is applied.
     ends_at: Duration,
@@ -87,7 +87,7 @@ pub struct Audit {
 
 /// A session that has not been proven alive yet. Ordered by the time of its next check.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Silent {
+struct UnverifiedSession {
     due: Duration,
     session: SessionId,
     rounds: u32,
@@ -115,7 +115,7 @@ impl Audit {
         let spacing = interval / sessions.len().max(1) as u32;
         let phase = spacing * u32::from(tunnel.get().wrapping_mul(0x9e37)) / 0x1_0000;
         let proof_from = now + 2 * MARGIN;
-        let silent = (0..).zip(sessions).map(|(index, session)| Silent {
+        let silent = (0..).zip(sessions).map(|(index, session)| UnverifiedSession {
             due: proof_from + MARGIN + phase + spacing * index,
             session: *session,
             rounds: 0,
@@ -134,7 +134,7 @@ impl Audit {
 
     /// Delays the next action a little.
     pub fn postpone(&mut self, now: Duration) {
-        self.postponed_until = now + POSTPONEMENT;
+        self.postponed_until = now + LEASE_RETRY_INTERVAL;
     }
 
     /// Returns when the next action of [`Self::poll_output`] is due.
@@ -164,8 +164,9 @@ impl Audit {
             {
                 continue;
             }
-            // A node that switches a reply does not relay it, so the owner must wait for that node's counters. The echoes
-            // also lack the next LNS's magic number, so the endpoints' own keepalives get the first chance.
+            // A node that switches a reply does not relay it, so the owner must wait for that node's
+            // counters. The echoes also lack the next LNS's magic number, so the endpoints' own keepalives
+            // get the first chance.
             let (interval, rounds_without_echo) = match seen.is_switched {
                 true => (INTERVAL_MAX, SETTLING_ROUNDS),
                 false => (self.interval, 0),
@@ -244,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_switched_session_gets_echoes_only_if_no_node_has_heard_it() {
+    fn switched_session_gets_echoes_only_if_no_node_sees_its_traffic() {
         let actions = |packets_per_second: u64| {
             let actions = run(&[SESSION], |now| Activity {
                 heard_at: None,
@@ -260,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_is_judged_only_after_a_missing_member_has_reported() {
+    fn session_is_cleared_only_after_a_missing_member_has_reported() {
         let back = Duration::from_secs(300);
         let cleared_at = |packets_per_second: u64| {
             let actions = run(&[SESSION], |now| match now < back {

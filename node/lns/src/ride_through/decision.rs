@@ -14,7 +14,7 @@ pub const DELAY: Duration = Duration::from_secs(5);
 const CONVERGENCE: Duration = Duration::from_secs(3);
 
 /// A process that was suspended needs this long to receive the other members' heartbeats again.
-const LISTEN: Duration = Duration::from_secs(1);
+const HEARTBEAT_WAIT: Duration = Duration::from_secs(1);
 
 /// Ride-through sends neither Router Advertisements nor DHCPv6 replies, and their lifetimes last at least this long.
 pub const DURATION_MAX: Duration = Duration::from_secs(2 * 3_600);
@@ -68,12 +68,12 @@ pub enum Mode {
         until: Duration,
     },
     /// The node would have to ride through, and cannot.
-    Unable(Obstacle),
+    Unable(UnavailableReason),
 }
 
 /// Why a node without a quorum does not ride through.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Obstacle {
+pub enum UnavailableReason {
     /// `[cluster] ride_through` is `false`.
     SwitchedOff,
     /// An owner of the previous release could not skip the gap.
@@ -87,12 +87,12 @@ pub enum Obstacle {
 }
 
 impl Mode {
-    /// Whether this node's tunnels must stay silent. Their outdated Nr would undo the acknowledgements of this node or of
-    /// another survivor, and their retransmission timers would close them.
+    /// Whether this node's tunnels must stay silent. Their outdated Nr would undo the acknowledgements of
+    /// this node or of another survivor, and their retransmission timers would close them.
     pub const fn pauses_tunnels(self) -> bool {
         !matches!(
             self,
-            Self::Normal | Self::Unable(Obstacle::SwitchedOff | Obstacle::NotFinalized)
+            Self::Normal | Self::Unable(UnavailableReason::SwitchedOff | UnavailableReason::NotFinalized)
         )
     }
 }
@@ -135,12 +135,12 @@ impl Decider {
         self.leased_at = self.leased_at.max(seen.lease_until.min(now));
         // A member that can reach a fully healthy node with a leader does not ride through.
         let is_faultless = has_lease && !seen.health.is_sick() && seen.routes.surely() == Extent::Whole;
-        self.note_doubt(now, seen.is_member_missing || !is_faultless);
+        self.update_doubt_period(now, seen.is_member_missing || !is_faultless);
         if has_lease || seen.forward_until.is_zero() || seen.best_other >= Some(seen.routes.now()) {
             (self.alone_since, self.upstream_only) = (None, None);
         } else {
             self.alone_since.get_or_insert(now);
-            self.note_traffic(now, forwarded());
+            self.track_upstream_only_traffic(now, forwarded());
         }
         Decision {
             mode: self.mode(now, seen),
@@ -153,7 +153,7 @@ impl Decider {
         // A node that is cut off stays a preferred route for up to three failure timeouts. Until the routers have moved
         // away from it, it would discard calls that a working majority can take.
         let delay = DELAY.max(3 * seen.failure_timeout + CONVERGENCE);
-        if self.alone_since.is_none_or(|since| now < since + LISTEN) || now < self.leased_at + delay {
+        if self.alone_since.is_none_or(|since| now < since + HEARTBEAT_WAIT) || now < self.leased_at + delay {
             return Mode::Normal;
         }
         let until = seen.forward_until.min(self.leased_at + DURATION_MAX);
@@ -162,18 +162,18 @@ impl Decider {
             .as_ref()
             .map(|period| period.end - period.start);
         Mode::Unable(match () {
-            () if !seen.is_configured => Obstacle::SwitchedOff,
-            () if seen.table_version < RIDE_THROUGH_FROM => Obstacle::NotFinalized,
-            () if now >= until => Obstacle::Expired,
-            () if seen.routes.perhaps() < Extent::Whole => Obstacle::NoRoute,
+            () if !seen.is_configured => UnavailableReason::SwitchedOff,
+            () if seen.table_version < RIDE_THROUGH_FROM => UnavailableReason::NotFinalized,
+            () if now >= until => UnavailableReason::Expired,
+            () if seen.routes.perhaps() < Extent::Whole => UnavailableReason::NoRoute,
             () if seen.is_majority_possible && upstream_only >= Some(UPSTREAM_ONLY_MAX) => {
-                Obstacle::UpstreamOnly
+                UnavailableReason::UpstreamOnly
             }
             () => return Mode::Riding { until },
         })
     }
 
-    fn note_doubt(&mut self, now: Duration, is_in_doubt: bool) {
+    fn update_doubt_period(&mut self, now: Duration, is_in_doubt: bool) {
         match (std::mem::replace(&mut self.is_in_doubt, is_in_doubt), is_in_doubt) {
             (false, true) => self.doubt = now..now,
             (true, _) => self.doubt.end = now,
@@ -181,7 +181,7 @@ impl Decider {
         }
     }
 
-    fn note_traffic(&mut self, now: Duration, forwarded: Forwarded) {
+    fn track_upstream_only_traffic(&mut self, now: Duration, forwarded: Forwarded) {
         let before = std::mem::replace(&mut self.forwarded, forwarded);
         // Occasional stray packets are not evidence.
         self.upstream_only
@@ -240,7 +240,12 @@ mod tests {
         let modes = [104, 105, 699, 700].map(|end| mode(end, |_| ()));
         assert_eq!(
             modes,
-            [Mode::Normal, RIDING, RIDING, Mode::Unable(Obstacle::Expired)]
+            [
+                Mode::Normal,
+                RIDING,
+                RIDING,
+                Mode::Unable(UnavailableReason::Expired)
+            ]
         );
         let until = at(100) + DURATION_MAX;
         assert_eq!(
@@ -256,18 +261,18 @@ mod tests {
     }
 
     #[test]
-    fn each_condition_prevents_it() {
+    fn each_unmet_condition_prevents_ride_through() {
         assert_eq!(
             mode(110, |seen| seen.is_configured = false),
-            Mode::Unable(Obstacle::SwitchedOff)
+            Mode::Unable(UnavailableReason::SwitchedOff)
         );
         assert_eq!(
             mode(110, |seen| seen.table_version = 11),
-            Mode::Unable(Obstacle::NotFinalized)
+            Mode::Unable(UnavailableReason::NotFinalized)
         );
         assert_eq!(
             mode(110, |seen| seen.routes.core = Way::Lost),
-            Mode::Unable(Obstacle::NoRoute)
+            Mode::Unable(UnavailableReason::NoRoute)
         );
         assert_eq!(
             mode(110, |seen| seen.forward_until = Duration::ZERO),
@@ -281,12 +286,12 @@ mod tests {
     }
 
     #[test]
-    fn one_way_traffic_ends_it_only_if_a_majority_may_be_working() {
+    fn upstream_only_traffic_ends_ride_through_if_a_majority_is_possible() {
         let one_way = |second| (second, 0);
         assert_eq!(mode_with(survivor(), 129, one_way), RIDING);
         assert_eq!(
             mode_with(survivor(), 130, one_way),
-            Mode::Unable(Obstacle::UpstreamOnly)
+            Mode::Unable(UnavailableReason::UpstreamOnly)
         );
         assert_eq!(
             mode_with(survivor(), 150, |second| (second, second / 150)),

@@ -1,8 +1,10 @@
-//! Decides when a tunnel's owner skips the messages that a node without a quorum has acknowledged and discarded.
+//! Decides when a tunnel's owner skips the messages that a node without a quorum has acknowledged and
+//! discarded.
 //!
-//! A peer retransmits its oldest unacknowledged message. If it keeps retransmitting one that is ahead, and none before it,
-//! the earlier ones were almost certainly acknowledged. Heavy loss can look the same, so the owner skips only while the
-//! tunnel is *in doubt*: after a restore, and after a time in which some member may have been riding through.
+//! A peer retransmits its oldest unacknowledged message. If it keeps retransmitting one that is ahead, and
+//! none before it, the earlier ones were almost certainly acknowledged. Heavy loss can look the same, so the
+//! owner skips only while the tunnel is *in doubt*: after a restore, and after a time in which some member
+//! may have been riding through.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -13,11 +15,11 @@ use holdfast_protocol::Progress;
 use super::responder::{DISCARDED_MAX, is_plausible};
 
 /// A message that arrives in order this long after the last cause for doubt ends the doubt.
-pub const DOUBT: Duration = Duration::from_secs(60);
+pub const DOUBT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A skip needs this many copies of a message, over at least this time.
-const COPIES: u8 = 3;
-const COPIES_OVER: Duration = Duration::from_secs(2);
+const COPIES_MIN: u8 = 3;
+const COPIES_PERIOD_MIN: Duration = Duration::from_secs(2);
 
 /// Messages that arrive closer together than this belong to one burst.
 const BURST: Duration = Duration::from_millis(100);
@@ -37,13 +39,13 @@ pub struct GapDetector {
     previous: Option<(Duration, u16)>,
     /// Sorted by ascending Ns. Tracking only the lowest is not enough: if routes flap, another node may have
     /// acknowledged it since.
-    candidates: Vec<Candidate>,
+    candidates: Vec<SkipCandidate>,
 }
 
 /// A message with a higher Ns than expected. Its count of copies restarts whenever an earlier message
 /// arrives.
 #[derive(Debug)]
-struct Candidate {
+struct SkipCandidate {
     ahead: u16,
     /// xl2tpd retransmits the first copy's Nr, however many messages it has received since.
     nr: u16,
@@ -71,7 +73,7 @@ impl GapDetector {
     /// The earliest time at which messages may have been discarded; `None` unless the tunnel is in doubt.
     pub fn in_doubt_since(&self) -> Option<Duration> {
         let doubt = self.doubt.as_ref()?;
-        (self.in_order_at < doubt.end.max(self.restored_at) + DOUBT)
+        (self.in_order_at < doubt.end.max(self.restored_at) + DOUBT_TIMEOUT)
             .then(|| self.in_order_at.max(doubt.start))
     }
 
@@ -100,7 +102,7 @@ impl GapDetector {
         match self.candidates.last_mut().filter(|last| last.ahead == ahead) {
             Some(candidate) => {
                 candidate.copies = candidate.copies.saturating_add(1);
-                candidate.copies >= COPIES && now >= candidate.first_at + COPIES_OVER
+                candidate.copies >= COPIES_MIN && now >= candidate.first_at + COPIES_PERIOD_MIN
             }
             None => {
                 // A message that follows its predecessor in a burst is not the oldest.
@@ -108,7 +110,7 @@ impl GapDetector {
                 if !is_in_burst {
                     self.candidates
                         .drain(..self.candidates.len().saturating_sub(CANDIDATES_MAX));
-                    self.candidates.push(Candidate {
+                    self.candidates.push(SkipCandidate {
                         ahead,
                         nr,
                         copies: 1,
@@ -163,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn duplicates_of_the_network_and_retransmissions_of_older_messages_do_not() {
+    fn network_duplicates_and_older_retransmissions_cause_no_skip() {
         assert_eq!(skip(&mut restored(), &[(0, 20), (0, 20), (1, 20), (1, 20)]), None);
         assert_eq!(
             skip(&mut restored(), &[(0, 20), (1, 20), (2, 65_529), (3, 20)]),

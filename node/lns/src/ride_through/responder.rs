@@ -73,9 +73,9 @@ impl Responder {
         if is_planted(Bug::NsOnlyFromRow) {
             return Ok(vec![tunnel.acknowledgement(row.queued, nr)]);
         }
-        // xl2tpd ignores a ZLB unless it has the expected Ns. That is the message's Nr, except that xl2tpd does not refresh
-        // the Nr of a retransmission. The row's Ns covers that case. If neither has worked, the row lacks the owner's last
-        // messages, and the Ns can only be guessed.
+        // xl2tpd ignores a ZLB unless it has the expected Ns. That is the message's Nr, except that xl2tpd
+        // does not refresh the Nr of a retransmission. The row's Ns covers that case. If neither has worked,
+        // the row lacks the owner's last messages, and the Ns can only be guessed.
         let missed = if is_repeated { MISSED_MAX } else { 0 };
         let from_row = (0..=missed).map(|missed| row.queued.wrapping_add(missed));
         let copies = [message.nr]

@@ -1,7 +1,8 @@
 //! Ethernet pseudowires (RFC 4719, RFC 8159) in the rows of the session table.
 //!
-//! Such a session has no PPP and no actor of its own: its tunnel writes its row. The row still has a PPP part, which holds
-//! the name, the rates and the accounting group, so that accounting, counters and the history treat it like any session.
+//! Such a session has no PPP and no actor of its own: its tunnel writes its row. The row still has a PPP
+//! part, which holds the name, the rates and the accounting group, so that accounting, counters and the
+//! history treat it like any session.
 
 use std::net::SocketAddr;
 
@@ -24,7 +25,7 @@ pub const STATIC_PREFIX: &str = "static:";
 
 /// The configuration of an Ethernet pseudowire.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Circuit {
+pub struct CircuitSettings {
     /// The Ethernet part of the session's row.
     pub ethernet: EthernetRow,
     /// The rate limits.
@@ -40,7 +41,7 @@ pub struct Circuit {
     pub cookie: Option<crate::rows::v3::CookieLength>,
 }
 
-impl Circuit {
+impl CircuitSettings {
     /// Writes the settings into a session's row. Values that were fixed when the session began are preserved.
     pub fn write(&self, row: &mut SessionRow) {
         let mut ethernet = self.ethernet.clone();
@@ -52,7 +53,7 @@ impl Circuit {
             crate::rows::v3::store_pseudowire(row, &self.wire);
         }
         let ppp = row.ppp.get_or_insert_with(|| PppRow {
-            user: listed_as(&ethernet.name).into_bytes(),
+            user: display_name(&ethernet.name).into_bytes(),
             // The accounting Stop must go to the same server group as the Start.
             identity: Some(Identity {
                 accounted_user: ethernet.name.clone().into_bytes(),
@@ -66,7 +67,7 @@ impl Circuit {
 }
 
 /// A pseudowire's name in session lists, where it appears among user names.
-pub fn listed_as(name: &str) -> String {
+pub fn display_name(name: &str) -> String {
     format!("{PREFIX}{name}")
 }
 

@@ -10,7 +10,7 @@ use holdfast_cluster::records::{Reason, SessionRow, Why};
 use crate::{Now, reason};
 
 /// The longest time until a session's date is compared with the wall clock again, which may have been set meanwhile.
-const RECHECK: Duration = Duration::from_secs(600);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(600);
 
 /// What a new row does to the session's expiry date.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,19 +25,21 @@ pub enum ExpiryChange {
 
 impl ExpiryChange {
     /// A login replaces the date of an earlier login in the same call.
-    pub fn of_login(unix_s: Option<u64>) -> Self {
+    pub fn from_login(unix_s: Option<u64>) -> Self {
         unix_s.map_or(Self::Clear, Self::Set)
     }
 
     /// A CoA-Request without a date keeps the current one.
-    pub fn of_coa(unix_s: Option<u64>) -> Self {
+    pub fn from_coa(unix_s: Option<u64>) -> Self {
         unix_s.map_or(Self::Keep, Self::Set)
     }
 }
 
 /// How long a session may wait until it compares its date with the wall clock again; zero if the date has passed.
-pub fn wait(date_unix_s: u64, unix: Duration) -> Duration {
-    Duration::from_secs(date_unix_s).saturating_sub(unix).min(RECHECK)
+pub fn time_until_recheck(date_unix_s: u64, unix: Duration) -> Duration {
+    Duration::from_secs(date_unix_s)
+        .saturating_sub(unix)
+        .min(RECHECK_INTERVAL)
 }
 
 /// Converts an expiry date `left_s` from now into a session timeout, capped at `timeout_s` if that is set.
@@ -61,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_date_as_a_timeout_counts_from_the_opening_and_is_never_unlimited() {
+    fn expiry_as_timeout_is_relative_to_session_start_and_never_zero() {
         let now = Now {
             monotonic: Duration::ZERO,
             table_ms: 110_000,

@@ -15,7 +15,7 @@ pub fn write(ppp: &mut PppRow, grant: &Grant) {
     let prefix = |net: Option<Ipv6Net>| net.map(|net| prefix(net.into()));
     ppp.link_prefix = prefix(grant.link_prefix);
     ppp.delegated_prefix = prefix(grant.delegated_prefix);
-    ppp.addresses = unique(grant);
+    ppp.addresses = exclusive_prefixes(grant);
     ppp.routes = profile
         .routes
         .iter()
@@ -40,7 +40,7 @@ pub fn write(ppp: &mut PppRow, grant: &Grant) {
 
 /// Returns the addresses and prefixes that must be unique in the cluster. The table accepts each network only
 /// once, so a prefix that lies inside the subscriber's other prefix is omitted.
-fn unique(grant: &Grant) -> Vec<Prefix> {
+fn exclusive_prefixes(grant: &Grant) -> Vec<Prefix> {
     let [link, delegated] = [grant.link_prefix, grant.delegated_prefix];
     let link = link.filter(|link| delegated.is_none_or(|delegated| !delegated.contains(link)));
     let delegated = delegated.filter(|delegated| link.is_none_or(|link| !link.contains(delegated)));
@@ -53,7 +53,7 @@ fn unique(grant: &Grant) -> Vec<Prefix> {
 }
 
 /// Copies the grant from the row of the link's previous opening.
-pub fn keep(ppp: &mut PppRow, before: &PppRow) {
+pub fn copy_previous(ppp: &mut PppRow, before: &PppRow) {
     ppp.addresses.clone_from(&before.addresses);
     ppp.link_prefix.clone_from(&before.link_prefix);
     ppp.delegated_prefix.clone_from(&before.delegated_prefix);
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_grant_outlives_the_link_that_opened_with_it() {
+    fn grant_is_stored_and_preserved_when_the_link_reopens() {
         let mut row = PppRow::default();
         write(&mut row, &grant());
         let lengths: Vec<u32> = row.addresses.iter().map(|prefix| prefix.length).collect();
@@ -173,7 +173,7 @@ mod tests {
         );
         assert_eq!(service(row.service.as_ref()), grant().profile.service);
         let mut again = PppRow::default();
-        keep(&mut again, &row);
+        copy_previous(&mut again, &row);
         assert_eq!(again, row);
     }
 
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_prefix_out_of_the_delegated_one_is_his_by_that() {
+    fn link_prefix_inside_the_delegated_prefix_is_not_claimed_separately() {
         let addresses = |link: &str, delegated: &str| {
             let mut row = PppRow::default();
             let net = |text: &str| Some(text.parse().expect("a network"));
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_held_to_nothing_has_an_address_alone() {
+    fn grant_without_limits_stores_only_the_address() {
         let mut row = PppRow::default();
         let grant = Grant {
             profile: Profile::default(),

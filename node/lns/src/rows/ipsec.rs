@@ -6,7 +6,7 @@ use holdfast_cluster::records::TunnelRow;
 use holdfast_dataplane::ipsec::Mode;
 
 /// Records the mode in a tunnel's first row.
-pub fn note_mode(row: &mut TunnelRow, mode: Option<Mode>) {
+pub fn store_mode(row: &mut TunnelRow, mode: Option<Mode>) {
     row.set_ipsec_mode(mode.map(|mode| match mode {
         Mode::Transport => IpsecMode::Transport,
         Mode::Routed => IpsecMode::Routed,

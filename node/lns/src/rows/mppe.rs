@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use holdfast_cluster::overloaded::MppeKeys;
 use holdfast_cluster::records::PppRow;
-use holdfast_dataplane::mppe::{Chain, Checkpoint, OVERHEAD};
+use holdfast_dataplane::mppe::{Checkpoint, KeyChain, OVERHEAD};
 use holdfast_ppp::Direction;
 use holdfast_ppp::frame::Frame;
 use holdfast_ppp::iana::{code, protocol};
@@ -13,18 +13,19 @@ use holdfast_protocol::avp::DisconnectCause;
 use crate::subscriber_profile::Profile;
 
 /// The reason for rejecting a login that requires MPPE but would be switched.
-pub const SWITCHED: &str = "the [[lac]] requires MPPE, which Holdfast cannot enforce in a switched session";
+pub const REJECT_SWITCHED: &str =
+    "the [[lac]] requires MPPE, which Holdfast cannot enforce in a switched session";
 /// The reason for rejecting a login that requires MPPE but has no keys (see [`lacks_keys`]).
-pub const WITHOUT_KEYS: &str = "MPPE is required, but the Access-Accept allows no 128-bit keys or lacks MS-MPPE-Send-Key \
+pub const REJECT_WITHOUT_KEYS: &str = "MPPE is required, but the Access-Accept allows no 128-bit keys or lacks MS-MPPE-Send-Key \
                                 and MS-MPPE-Recv-Key; with FreeRADIUS, set use_mppe = yes";
 
 /// The minimum duration and number of error reports before a peer is considered to have lost key
 /// synchronization.
-const COMPLAINING: Duration = Duration::from_secs(5);
-const COMPLAINTS: u64 = 10;
+const ERROR_PERIOD_MIN: Duration = Duration::from_secs(5);
+const ERROR_REPORTS_MIN: u64 = 10;
 
 /// The count is reset after this long without an error report.
-const COMPLAINT_MEMORY: Duration = Duration::from_secs(60);
+const ERROR_RESET_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Whether the login has used MS-CHAPv2, and still has no keys.
 pub fn lacks_keys(profile: &Profile) -> bool {
@@ -49,7 +50,7 @@ pub fn checkpoint(ppp: &PppRow) -> Option<Checkpoint> {
     let keys = ppp
         .mppe_keys()
         .expect("a session with undecodable keys is not served")?;
-    let chain = |bytes| Chain::from_bytes(bytes).expect("a chain has 40 bytes");
+    let chain = |bytes| KeyChain::from_bytes(bytes).expect("a chain has 40 bytes");
     Some(Checkpoint {
         send: chain(&keys.send),
         receive: chain(&keys.receive),
@@ -58,7 +59,7 @@ pub fn checkpoint(ppp: &PppRow) -> Option<Checkpoint> {
 
 /// Replaces the stored state.
 pub fn store(ppp: &mut PppRow, checkpoint: &Checkpoint) {
-    let bytes = |chain: &Chain| chain.to_bytes().try_into().expect("a chain has 40 bytes");
+    let bytes = |chain: &KeyChain| chain.to_bytes().try_into().expect("a chain has 40 bytes");
     ppp.set_mppe_keys(&MppeKeys {
         send: bytes(&checkpoint.send),
         receive: bytes(&checkpoint.receive),
@@ -66,7 +67,7 @@ pub fn store(ppp: &mut PppRow, checkpoint: &Checkpoint) {
 }
 
 /// Returns the disconnect cause for the LAC if the peer refuses required encryption (RFC 3145 §3.1).
-pub fn refused() -> DisconnectCause {
+pub fn refusal_cause() -> DisconnectCause {
     const COMPULSORY_ENCRYPTION: u16 = 4;
     DisconnectCause {
         code: COMPULSORY_ENCRYPTION,
@@ -78,7 +79,7 @@ pub fn refused() -> DisconnectCause {
 
 /// Returns whether the frame reports a packet that the peer could not decrypt. Linux sends a Reset-Request
 /// for a coherency count that seems late, and a Protocol-Reject for a packet that decrypts to garbage.
-pub fn is_complaint(frame: &[u8]) -> bool {
+pub fn is_decryption_error(frame: &[u8]) -> bool {
     Frame::parse(frame).is_ok_and(|frame| {
         let said = (frame.protocol, frame.information[0]);
         matches!(
@@ -92,14 +93,14 @@ pub fn is_complaint(frame: &[u8]) -> bool {
 /// former reports an error for nearly every packet. This happens after more than 2,048 consecutive lost
 /// packets, and only a new login repairs it.
 #[derive(Debug)]
-pub struct Complaints {
+pub struct DesyncDetector {
     since: Duration,
     last: Duration,
     count: u64,
     sent_before: u64,
 }
 
-impl Complaints {
+impl DesyncDetector {
     /// Starts counting. `sent` is the number of packets that the session has sent so far.
     pub fn new(now: Duration, sent: u64) -> Self {
         Self {
@@ -112,11 +113,11 @@ impl Complaints {
 
     /// Counts an error report, and returns whether the peer has lost key synchronization.
     pub fn note(&mut self, now: Duration, sent: u64) -> bool {
-        if now >= self.last + COMPLAINT_MEMORY {
+        if now >= self.last + ERROR_RESET_TIMEOUT {
             *self = Self::new(now, sent);
         }
         (self.count, self.last) = (self.count + 1, now);
-        if self.count < COMPLAINTS || now < self.since + COMPLAINING {
+        if self.count < ERROR_REPORTS_MIN || now < self.since + ERROR_PERIOD_MIN {
             return false;
         }
         // If there are far more reports than sent packets, the packets cannot be their cause.
@@ -131,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_state_neither_opens_a_session_nor_shows_in_debug_output() {
+    fn stored_keys_neither_open_the_session_nor_appear_in_debug_output() {
         let (mut ppp, stored) = (PppRow::default(), Checkpoint::new(&[201; 16], &[202; 16]));
         assert_eq!(checkpoint(&ppp), None);
         store(&mut ppp, &Checkpoint::new(&[1; 16], &[2; 16]));
@@ -145,9 +146,9 @@ mod tests {
     }
 
     #[test]
-    fn only_complaints_about_most_packets_mean_that_the_keys_are_lost() {
+    fn desync_is_detected_only_if_most_packets_cause_errors() {
         let is_lost = |interval_ms: u64, sent_per_ten: u64| {
-            let mut complaints = Complaints::new(Duration::ZERO, 500);
+            let mut complaints = DesyncDetector::new(Duration::ZERO, 500);
             (0..1_000).any(|at| {
                 complaints.note(
                     Duration::from_millis(at * interval_ms),

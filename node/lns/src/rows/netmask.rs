@@ -1,8 +1,8 @@
 //! Finds the route that a wide Framed-IP-Netmask has put into a session's row.
 //!
-//! Every release stores that route last, with metric 0. A Framed-Route that would look the same is stored twice, which
-//! changes nothing in forwarding. An extension cannot mark the route, because the rows must be understood before an upgrade is
-//! finalized.
+//! Every release stores that route last, with metric 0. A Framed-Route that would look the same is stored
+//! twice, which changes nothing in forwarding. An extension cannot mark the route, because the rows must be
+//! understood before an upgrade is finalized.
 
 use std::net::IpAddr;
 
@@ -10,11 +10,11 @@ use holdfast_cluster::records::PppRow;
 use ipnet::Ipv4Net;
 
 /// The shortest prefix length that always means a subnet of one subscriber.
-const NARROW_FROM: u8 = 28;
+const NARROW_PREFIX_LEN_MIN: u8 = 28;
 
 /// Whether the network is so large that it may be the range of many subscribers' addresses.
 pub fn is_wide(network: Ipv4Net) -> bool {
-    network.prefix_len() < NARROW_FROM
+    network.prefix_len() < NARROW_PREFIX_LEN_MIN
 }
 
 /// The last route of the row, if the session has it only because of a wide netmask.

@@ -1,8 +1,9 @@
 //! What kind of session a row describes.
 //!
-//! The stored row only implies its kind, by the optional fields `site`, `caller` and `onward`, and by its Ethernet part. The daemon tests those fields only here.
-//! Three questions have separate types, because their answers do not follow from each other: an outgoing call (RFC 2661 §7.5) is placed
-//! by the side that also terminates PPP.
+//! The stored row only implies its kind, by the optional fields `site`, `caller` and `onward`, and by its
+//! Ethernet part. The daemon tests those fields only here. Three questions have separate types, because their
+//! answers do not follow from each other: an outgoing call (RFC 2661 §7.5) is placed by the side that also
+//! terminates PPP.
 //!
 //! | [`SessionKind`] | [`L2tpCall`]: initiator, role | [`PppRole`] |
 //! |---|---|---|
@@ -13,10 +14,12 @@
 //! | site with a number to call | local, LNS | client |
 //! | Ethernet | peer, LNS; or local, LAC | absent |
 //!
-//! An outgoing call that we have answered is connected in its first row, and counts as an incoming call from then on.
+//! An outgoing call that we have answered is connected in its first row, and counts as an incoming call from
+//! then on.
 //!
-//! Match these enums without wildcards, or use a method here that does, so that a new kind fails to compile wherever it needs a
-//! decision. They are not in `cluster` because that library may not add variants to its enums.
+//! Match these enums without wildcards, or use a method here that does, so that a new kind fails to compile
+//! wherever it needs a decision. They are not in `cluster` because that library may not add variants to its
+//! enums.
 
 use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{Caller, Onward, SessionRow, Site};
@@ -185,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_stored_form_has_its_call_and_its_ppp_role() {
+    fn each_session_kind_maps_to_its_call_role_and_ppp_role() {
         let row = |site, caller, onward| SessionRow {
             site,
             caller,

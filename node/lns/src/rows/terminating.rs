@@ -11,7 +11,7 @@ use crate::terminate_cause;
 /// Marks the link as no longer open, and records the cause if the session is ending. The user and the
 /// addresses stay in the row until the session is removed. If the session is not ending, the same user will
 /// most likely reopen the link within a second.
-pub fn leave_open(row: &mut SessionRow, ending: Option<Cause>) {
+pub fn mark_not_open(row: &mut SessionRow, ending: Option<Cause>) {
     let Some(ppp) = &mut row.ppp else { return };
     ppp.close_protocols();
     if let Some(cause) = ending {
@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_says_why_its_session_ends_as_accounting_is_told_it() {
+    fn stored_cause_maps_to_the_same_acct_terminate_cause() {
         for ending in [
             Cause::Administrative,
             Cause::SessionTimeout,
@@ -75,7 +75,7 @@ mod tests {
             Cause::NoNcp(Some(Ncp::Ipcp)),
         ] {
             let mut row = open();
-            leave_open(&mut row, Some(ending));
+            mark_not_open(&mut row, Some(ending));
             assert!(!row.is_open());
             let said = cause(&row).map(|cause| crate::rows::cdn(cause).1);
             assert_eq!(said, Some(crate::rows::cdn(ending).1), "{ending:?}");
@@ -83,20 +83,20 @@ mod tests {
     }
 
     #[test]
-    fn the_last_word_counts() {
+    fn latest_terminate_cause_wins() {
         let mut row = open();
-        leave_open(&mut row, Some(Cause::IdleTimeout));
-        leave_open(&mut row, Some(Cause::Administrative));
+        mark_not_open(&mut row, Some(Cause::IdleTimeout));
+        mark_not_open(&mut row, Some(Cause::Administrative));
         assert_eq!(cause(&row), Some(Cause::Administrative));
-        leave_open(&mut row, None);
+        mark_not_open(&mut row, None);
         assert_eq!(cause(&row), Some(Cause::Administrative), "it ends all the same");
     }
 
     #[test]
-    fn a_link_that_is_open_or_is_negotiated_anew_is_not_being_ended() {
+    fn open_or_renegotiating_link_has_no_terminate_cause() {
         let mut row = open();
         assert_eq!(cause(&row), None);
-        leave_open(&mut row, None);
+        mark_not_open(&mut row, None);
         assert_eq!((cause(&row), row.is_open()), (None, false));
         assert_eq!(cause(&SessionRow::default()), None);
     }

@@ -14,7 +14,7 @@ pub struct CookieLength(u8);
 
 /// The settings for an outbound L2TPv3 tunnel and its session.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Dialling {
+pub struct DialSettings {
     /// The digest and fallback options offered in the SCCRQ.
     pub offer: Offer,
     /// The transport of both the control connection and the session.
@@ -43,7 +43,7 @@ impl CookieLength {
     }
 }
 
-impl Dialling {
+impl DialSettings {
     /// The session to request. `random` becomes its cookie.
     pub fn pseudowire(&self, random: u64) -> Pseudowire {
         let mut wire = Pseudowire::default();
@@ -69,7 +69,8 @@ pub fn mirror(theirs: Format, cookie: Option<CookieLength>, random: u64) -> Form
     }
 }
 
-/// The Remote End ID that is sent for a configured one. Cisco's circuit IDs are numbers of four bytes, and other vendors use text.
+/// The Remote End ID that is sent for a configured one. Cisco's circuit IDs are numbers of four bytes, and
+/// other vendors use text.
 pub fn remote_end_id(configured: &str) -> Vec<u8> {
     match configured.parse::<u32>() {
         Ok(number) if number.to_string() == configured => number.to_be_bytes().to_vec(),
@@ -183,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn v_30_a_number_is_sent_as_four_bytes_and_shown_as_it_was_written() {
+    fn v_30_numeric_remote_end_id_is_sent_as_four_bytes_and_shown_as_text() {
         for (text, sent) in [
             ("1234", &[0, 0, 4, 0xd2][..]),
             ("01234", b"01234"),
@@ -193,7 +194,7 @@ mod tests {
                 digest: None,
                 fallback: false,
             };
-            let dialling = Dialling {
+            let dialling = DialSettings {
                 offer,
                 transport: Transport::Udp,
                 cookie: CookieLength(0),
@@ -209,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn v_35_the_peer_gets_a_cookie_only_if_it_has_one_or_the_profile_says_so() {
+    fn v_35_cookie_length_mirrors_the_peer_unless_configured() {
         let length = |theirs: u8, configured: Option<u8>| {
             let theirs = Format {
                 cookie: CookieLength(theirs).cookie(1),

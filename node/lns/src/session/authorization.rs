@@ -8,8 +8,8 @@ use holdfast_ppp::mppe::Mode;
 use holdfast_ppp::{IpcpConfig, Ipv6cpConfig, Verdict};
 use ipnet::Ipv6Net;
 
-use super::{Command, INTERFACE_ID, Session, made_up};
-use crate::address_reuse::Inherited;
+use super::{Command, INTERFACE_ID, Session, random_interface_id};
+use crate::address_reuse::ReusedNetwork;
 use crate::subscriber_profile::Profile;
 use crate::tunnel::SessionRequest;
 use crate::{Now, ipv6, reason};
@@ -33,7 +33,7 @@ pub struct Grant {
     /// A stale session of the same user that this session replaces.
     pub replaces: Option<SessionKey>,
     /// Granted networks that are still in hold-down for another user.
-    pub inherits: Vec<Inherited>,
+    pub inherits: Vec<ReusedNetwork>,
 }
 
 impl Grant {
@@ -94,8 +94,8 @@ impl Session {
             return;
         }
         let (ipcp, ipv6cp) = match self.is_ppp_client() {
-            true => self.wishes(&grant),
-            false => (ipcp(&grant), self.ipv6cp(&mut grant)),
+            true => self.client_ncp_configs(&grant),
+            false => (ipcp_config(&grant), self.ipv6cp_config(&mut grant)),
         };
         let verdict = Verdict::Accept {
             ipcp,
@@ -110,30 +110,30 @@ impl Session {
                 .push_back(Command::Request(SessionRequest::Refused(None)));
         }
         self.link.verdict(now.monotonic, serial, verdict);
-        self.settle(now);
+        self.drain_link_output(now);
     }
 
     /// Returns the IPV6CP settings if the grant has a prefix or an interface identifier, and the MTU is large
     /// enough (RFC 8200 §5). The local identifier is the same in all sessions.
-    pub(super) fn ipv6cp(&mut self, grant: &mut Grant) -> Option<Ipv6cpConfig> {
+    pub(super) fn ipv6cp_config(&mut self, grant: &mut Grant) -> Option<Ipv6cpConfig> {
         let set = grant.profile.interface_id;
         let has_prefix = grant.link_prefix.is_some() || grant.delegated_prefix.is_some();
         if !has_prefix && set.is_none() {
             return None;
         }
-        if !self.has_room_for_ipv6(grant) {
+        if !self.check_ipv6_mtu(grant) {
             (grant.link_prefix, grant.delegated_prefix) = (None, None);
             return None;
         }
         Some(Ipv6cpConfig {
             local: INTERFACE_ID,
-            peer: set.unwrap_or_else(|| made_up(self.entropy.next_u64())),
+            peer: set.unwrap_or_else(|| random_interface_id(self.entropy.next_u64())),
             fixed: set.is_some(),
         })
     }
 
     /// Returns whether the link's MTU is large enough for IPv6, and reports it if not.
-    pub(super) fn has_room_for_ipv6(&mut self, grant: &Grant) -> bool {
+    pub(super) fn check_ipv6_mtu(&mut self, grant: &Grant) -> bool {
         let held = Some(grant.profile.service.mtu).filter(|mtu| *mtu > 0);
         let overhead = match grant.profile.mppe.unwrap_or_default() {
             Mode::Off => 0,
@@ -161,7 +161,7 @@ impl Session {
             .map(Box::new);
         // Give the tunnel the reason first, because the peer may hang up as soon as it is rejected.
         if let Some(reason) = self.reason.as_deref() {
-            let refused = reason::of_user(reason.clone(), &self.name);
+            let refused = reason::with_user(reason.clone(), &self.name);
             self.commands
                 .push_back(Command::Request(SessionRequest::Refused(Some(refused))));
         }
@@ -173,12 +173,12 @@ impl Session {
             },
         };
         self.link.verdict(now.monotonic, serial, verdict);
-        self.settle(now);
+        self.drain_link_output(now);
     }
 }
 
 /// Returns the IPCP settings if the grant has an IPv4 address.
-fn ipcp(grant: &Grant) -> Option<IpcpConfig> {
+fn ipcp_config(grant: &Grant) -> Option<IpcpConfig> {
     grant.address.map(|peer| IpcpConfig {
         local: grant.local,
         peer,

@@ -7,12 +7,12 @@ use holdfast_dataplane::mppe::{Checkpoint, Request};
 use holdfast_ppp::mppe::{Mode, Status};
 use holdfast_ppp::{AuthMethod, Cause, Link, LinkConfig};
 
-use super::{Denial, Grant, Serial, Session};
-use crate::rows::mppe::{self, Complaints};
+use super::{Denial, Grant, ProposalOrigin, Session};
+use crate::rows::mppe::{self, DesyncDetector};
 use crate::{Now, reason};
 
-/// A request from the packet thread can arrive just before the acceptance of the one before it. Without a quorum, further
-/// requests are dropped; the packet thread repeats them.
+/// A request from the packet thread can arrive just before the acceptance of the one before it. Without a
+/// quorum, further requests are dropped; the packet thread repeats them.
 const CHECKPOINTS_IN_FLIGHT_MAX: usize = 2;
 
 /// Reasons have no code for MPPE, so `support::words` recognises them by the first word of the detail.
@@ -40,7 +40,10 @@ pub fn preferring_ms_chap(config: &LinkConfig) -> Option<LinkConfig> {
 impl Session {
     /// Commits what the packet thread has requested.
     pub fn store_checkpoint(&mut self, now: Now, request: &Request) {
-        let in_flight = self.asked.iter().filter(|(who, _)| *who == Serial::Checkpoint);
+        let in_flight = self
+            .asked
+            .iter()
+            .filter(|(who, _)| *who == ProposalOrigin::Checkpoint);
         if in_flight.count() >= CHECKPOINTS_IN_FLIGHT_MAX {
             return;
         }
@@ -48,12 +51,12 @@ impl Session {
         let Some(ppp) = &mut row.ppp else { return };
         if let Some(after) = mppe::checkpoint(ppp).and_then(|stored| stored.after(request)) {
             mppe::store(ppp, &after);
-            self.ask(Serial::Checkpoint, row);
-            self.settle(now);
+            self.propose_row(ProposalOrigin::Checkpoint, row);
+            self.drain_link_output(now);
         }
     }
 
-    /// Handles a frame for which [`mppe::is_complaint`] is true, and closes the session if the keys are out
+    /// Handles a frame for which [`mppe::is_decryption_error`] is true, and closes the session if the keys are out
     /// of sync. `sent` is the number of packets sent to the peer.
     pub fn note_complaint(&mut self, now: Now, sent: u64) {
         if self.link.mppe_status() != Status::On {
@@ -61,14 +64,15 @@ impl Session {
         }
         let complaints = self
             .complaints
-            .get_or_insert_with(|| Box::new(Complaints::new(now.monotonic, sent)));
+            .get_or_insert_with(|| Box::new(DesyncDetector::new(now.monotonic, sent)));
         if complaints.note(now.monotonic, sent) {
             self.give_reason(self.mppe_reason(KEYS_LOST));
             self.close(now, Cause::NoNcp(None));
         }
     }
 
-    /// Prepares the link for the MPPE that the grant demands. Returns `false` if the login cannot go on with this grant.
+    /// Prepares the link for the MPPE that the grant demands. Returns `false` if the login cannot go on with
+    /// this grant.
     pub(super) fn prepare_mppe(&mut self, now: Now, serial: u32, grant: &mut Grant) -> bool {
         // The link ignores a late grant. Restarting LCP for it would revive a link that is being closed.
         if !self.link.awaits_verdict(serial) {
@@ -85,7 +89,7 @@ impl Session {
             // yet, so it accepts a restart of LCP.
             self.link = Link::start(now.monotonic, Arc::new(config), None, self.entropy.seed());
             self.is_judged = false;
-            self.settle(now);
+            self.drain_link_output(now);
             return false;
         }
         if lacks_keys && mode == Mode::Required {

@@ -80,7 +80,7 @@ impl Session {
             .is_none_or(|known| known.why() == Why::RadiusSilent);
         if self.is_judged && is_free && self.reason.as_deref() != overdue.as_ref() {
             self.reason = overdue.clone().map(Box::new);
-            let overdue = overdue.map(|overdue| reason::of_user(overdue, &self.name));
+            let overdue = overdue.map(|overdue| reason::with_user(overdue, &self.name));
             self.commands
                 .push_back(Command::Request(SessionRequest::Refused(overdue)));
         }

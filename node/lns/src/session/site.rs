@@ -8,14 +8,14 @@ use std::net::Ipv4Addr;
 use holdfast_cluster::records::Why;
 use holdfast_ppp::{IpcpConfig, Ipv6cpConfig, Ncp};
 
-use super::{Command, Grant, Serial, Session, made_up};
-use crate::ipv6::{Delegation, net};
+use super::{Command, Grant, ProposalOrigin, Session, random_interface_id};
+use crate::ipv6::{PrefixDelegationClient, to_ipv6_net};
 use crate::rows::grant_row;
 use crate::rows::session_kind::{PppRole, SessionKind};
 use crate::{Now, reason, rows};
 
 /// The initial IPCP settings. The remote LNS supplies both addresses.
-const ANY: IpcpConfig = IpcpConfig {
+const UNSPECIFIED_IPCP: IpcpConfig = IpcpConfig {
     local: Ipv4Addr::UNSPECIFIED,
     peer: Ipv4Addr::UNSPECIFIED,
     dns: [None; 2],
@@ -30,43 +30,48 @@ impl Session {
     }
 
     /// Returns the settings of the NCPs that the client requests.
-    pub(super) fn wishes(&mut self, grant: &Grant) -> (Option<IpcpConfig>, Option<Ipv6cpConfig>) {
-        let ipcp = grant.profile.ipv4.as_ref().map(|_| ANY);
-        let wants_ipv6 = grant.profile.link_prefix.is_some() && self.has_room_for_ipv6(grant);
+    pub(super) fn client_ncp_configs(&mut self, grant: &Grant) -> (Option<IpcpConfig>, Option<Ipv6cpConfig>) {
+        let ipcp = grant.profile.ipv4.as_ref().map(|_| UNSPECIFIED_IPCP);
+        let wants_ipv6 = grant.profile.link_prefix.is_some() && self.check_ipv6_mtu(grant);
         let ipv6cp = wants_ipv6.then(|| Ipv6cpConfig {
-            local: made_up(self.entropy.next_u64()),
-            peer: made_up(self.entropy.next_u64()),
+            local: random_interface_id(self.entropy.next_u64()),
+            peer: random_interface_id(self.entropy.next_u64()),
             fixed: false,
         });
         (ipcp, ipv6cp)
     }
 
     /// Records that the remote LNS has rejected our login.
-    pub(super) fn on_turned_away(&mut self, text: &[u8]) {
+    pub(super) fn on_login_rejected(&mut self, text: &[u8]) {
         self.reason = Some(reason::of(Why::SiteRefused, text).into());
     }
 
     /// Starts or stops prefix delegation after the row has changed, depending on whether IPV6CP is open.
-    pub(super) fn follow_delegation(&mut self, now: Now) {
+    pub(super) fn sync_delegation(&mut self, now: Now) {
         let Some(site) = SessionKind::of(&self.row).site().filter(|site| site.wants_prefix) else {
             return;
         };
-        if !rows::has_open(&self.row, Ncp::Ipv6cp) {
+        if !rows::is_ncp_open(&self.row, Ncp::Ipv6cp) {
             self.delegation = None;
         } else if self.delegation.is_none() {
-            let held = net(site.delegated.as_ref());
+            let held = to_ipv6_net(site.delegated.as_ref());
             let seed = self.entropy.seed();
-            self.delegation = Some(Box::new(Delegation::begin(now.monotonic, &site.name, held, seed)));
+            self.delegation = Some(Box::new(PrefixDelegationClient::begin(
+                now.monotonic,
+                &site.name,
+                held,
+                seed,
+            )));
         }
     }
 
     /// Handles an IPv6 packet that the remote LNS has addressed to this node.
-    pub(super) fn hear_far_end(&mut self, now: Now, packet: &[u8]) {
+    pub(super) fn handle_site_ipv6(&mut self, now: Now, packet: &[u8]) {
         self.link.note_received(now.monotonic);
         let duid = self.duid;
         let delegation = self.delegation.as_mut();
         if delegation.is_some_and(|delegation| delegation.handle_packet(now.monotonic, duid, packet)) {
-            self.note_delegated();
+            self.store_delegated_prefix();
         }
     }
 
@@ -79,11 +84,11 @@ impl Session {
         let is_lost = delegation.prefix() != before;
         self.commands.extend(frame.map(Command::SendFrame));
         if is_lost {
-            self.note_delegated();
+            self.store_delegated_prefix();
         }
     }
 
-    fn note_delegated(&mut self) {
+    fn store_delegated_prefix(&mut self) {
         let prefix = self
             .delegation
             .as_ref()
@@ -91,7 +96,7 @@ impl Session {
         let mut row = self.latest_row();
         if let Some(site) = &mut row.site {
             site.delegated = prefix.map(|prefix| grant_row::prefix(prefix.into()));
-            self.ask(Serial::Change, row);
+            self.propose_row(ProposalOrigin::Change, row);
         }
     }
 }

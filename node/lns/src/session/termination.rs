@@ -6,7 +6,7 @@ use holdfast_ppp::mppe::Status;
 use holdfast_protocol::message::Cdn;
 
 use super::{Command, Session};
-use crate::reason::{self, End};
+use crate::reason::{self, SessionEnd};
 use crate::rows::mppe;
 use crate::tunnel::SessionRequest;
 use crate::{Now, rows};
@@ -19,15 +19,15 @@ impl Session {
 
     /// Closes the session from this side: sends an LCP Terminate-Request, then clears the call.
     pub fn close(&mut self, now: Now, cause: Cause) {
-        self.note_ending(cause);
+        self.announce_ending(cause);
         self.link.close(now.monotonic, cause);
-        self.settle(now);
+        self.drain_link_output(now);
     }
 
     /// Gives the tunnel the reason in advance, because the LAC may clear the call as soon as PPP starts to
     /// terminate.
-    pub(super) fn note_ending(&mut self, cause: Cause) {
-        let (_, end) = self.end(cause);
+    pub(super) fn announce_ending(&mut self, cause: Cause) {
+        let (_, end) = self.build_cdn_and_reason(cause);
         let ending = SessionRequest::Ending(end);
         self.commands.push_back(Command::Request(ending));
     }
@@ -49,23 +49,23 @@ impl Session {
                 Why::Internal,
                 "the session table did not commit the session in time; check that the cluster has a quorum",
             ),
-            (None, cause) if self.is_ppp_client() => reason::of_own_link(cause),
+            (None, cause) if self.is_ppp_client() => reason::of_site_link(cause),
             (None, cause) => reason::of_link(cause),
         };
         match self.row.user() {
             Some(_) => reason,
-            None => reason::of_user(reason, &self.name),
+            None => reason::with_user(reason, &self.name),
         }
     }
 
     /// Builds the CDN for the LAC, and the cause and reason for accounting and the history.
-    fn end(&self, cause: Cause) -> (Cdn, End) {
+    fn build_cdn_and_reason(&self, cause: Cause) -> (Cdn, SessionEnd) {
         let (mut cdn, terminate_cause) = rows::cdn(cause);
         if self.link.mppe_status() == Status::Refused {
-            cdn.disconnect = vec![mppe::refused()];
+            cdn.disconnect = vec![mppe::refusal_cause()];
         }
         let reason = self.reason(cause);
-        let end = End {
+        let end = SessionEnd {
             terminate_cause,
             reason,
         };
@@ -74,7 +74,7 @@ impl Session {
 
     pub(super) fn finish(&mut self, cause: Cause) {
         self.commands.push_back(Command::Ended(cause));
-        let (cdn, end) = self.end(cause);
+        let (cdn, end) = self.build_cdn_and_reason(cause);
         self.commands
             .push_back(Command::Request(SessionRequest::End { cdn, end }));
     }

@@ -9,19 +9,19 @@ const NOW: Now = Now {
     elapsed_ms: 0,
 };
 
-fn born(seed: u64) -> Session {
+fn new_session(seed: u64) -> Session {
     let row = SessionRow {
         session_id: 5,
         peer_session_id: 6,
         ..SessionRow::default()
     };
     let mut session = Session::born(NOW, Arc::default(), Arc::new(row), None, seed);
-    asked(&mut session);
+    proposed_serials(&mut session);
     session
 }
 
 /// Restores an open session that sends an LCP echo every 20 s.
-fn born_open() -> Session {
+fn open_session() -> Session {
     let ncp = NcpRow {
         protocol: 0x8021,
         open: true,
@@ -50,7 +50,7 @@ fn born_open() -> Session {
 
 /// Returns whether the session survives an hour in which the subscriber answers no echo.
 fn survives(mut meanwhile: impl FnMut(&mut Session, Duration)) -> bool {
-    let mut session = born_open();
+    let mut session = open_session();
     while let Some(at) = session
         .poll_timeout()
         .filter(|at| *at < Duration::from_secs(3600))
@@ -62,14 +62,14 @@ fn survives(mut meanwhile: impl FnMut(&mut Session, Duration)) -> bool {
 }
 
 #[test]
-fn a_subscriber_that_asks_and_never_answers_is_alive() {
+fn received_packets_keep_a_session_alive_without_echo_replies() {
     assert!(!survives(|_, _| {}));
     assert!(survives(
         |session, at| session.note_heard(at - Duration::from_secs(1))
     ));
 }
 
-fn asked(session: &mut Session) -> Vec<u32> {
+fn proposed_serials(session: &mut Session) -> Vec<u32> {
     std::iter::from_fn(|| session.poll_output())
         .filter_map(|command| match command {
             Command::Request(SessionRequest::Put { serial, .. }) => Some(serial),
@@ -79,15 +79,15 @@ fn asked(session: &mut Session) -> Vec<u32> {
 }
 
 #[test]
-fn who_is_asked_for_a_sign_of_life_gives_one_or_is_gone() {
+fn liveness_check_ends_the_session_unless_the_subscriber_replies() {
     for answers in [true, false] {
-        let mut session = born_open();
+        let mut session = open_session();
         session.probe(NOW);
         if answers {
             session.handle_input(NOW, &[0xff, 3, 0xc0, 0x21, 10, 1, 0, 8, 0, 0, 0, 9]);
         }
         session.handle_timeout(Now {
-            monotonic: NOW.monotonic + SILENCE,
+            monotonic: NOW.monotonic + LIVENESS_TIMEOUT,
             ..NOW
         });
         let all: Vec<_> = std::iter::from_fn(|| session.poll_output()).collect();
@@ -100,16 +100,16 @@ fn who_is_asked_for_a_sign_of_life_gives_one_or_is_gone() {
 }
 
 #[test]
-fn a_change_of_an_open_session_is_a_row() {
-    let mut session = born_open();
-    asked(&mut session);
+fn change_of_an_open_session_applies_once_its_row_is_accepted() {
+    let mut session = open_session();
+    proposed_serials(&mut session);
     let change = Change {
         rate_down: Some(8_000_000),
         session_timeout_s: Some(60),
         ..Change::default()
     };
     session.change(NOW, &change);
-    let serial = asked(&mut session)[0];
+    let serial = proposed_serials(&mut session)[0];
     assert_eq!(
         session.row().ppp.as_ref().expect("open").session_timeout,
         0,
@@ -125,29 +125,33 @@ fn a_change_of_an_open_session_is_a_row() {
         ..NOW
     });
     assert!(ends <= NOW.monotonic + Duration::from_secs(60));
-    assert_eq!(asked(&mut session).len(), 1, "leaving open is committed first");
+    assert_eq!(
+        proposed_serials(&mut session).len(),
+        1,
+        "leaving open is committed first"
+    );
 }
 
 #[test]
 fn a_session_that_is_not_open_does_not_change() {
-    let mut session = born(1);
+    let mut session = new_session(1);
     let change = Change {
         session_timeout_s: Some(60),
         ..Change::default()
     };
     session.change(NOW, &change);
-    assert!(asked(&mut session).is_empty() && session.asked.is_empty());
+    assert!(proposed_serials(&mut session).is_empty() && session.asked.is_empty());
 }
 
 #[test]
-fn ipv6_needs_a_link_that_carries_1280_octets() {
+fn ipv6_needs_an_mtu_of_1280_bytes() {
     for (carried, held, opens) in [
         (1492, 0, true),
         (1280, 0, true),
         (1279, 0, false),
         (1492, 1279, false),
     ] {
-        let mut session = born(1);
+        let mut session = new_session(1);
         session.set_carried(carried);
         let mut profile = Profile::default();
         profile.service.mtu = held;
@@ -161,7 +165,11 @@ fn ipv6_needs_a_link_that_carries_1280_octets() {
             replaces: None,
             inherits: Vec::new(),
         };
-        assert_eq!(session.ipv6cp(&mut grant).is_some(), opens, "{carried} {held}");
+        assert_eq!(
+            session.ipv6cp_config(&mut grant).is_some(),
+            opens,
+            "{carried} {held}"
+        );
         assert_eq!(grant.link_prefix.is_some(), opens);
         let told = std::iter::from_fn(|| session.poll_output())
             .any(|command| matches!(command, Command::TooNarrowForIpv6(1279)));
@@ -170,15 +178,15 @@ fn ipv6_needs_a_link_that_carries_1280_octets() {
 }
 
 #[test]
-fn an_answer_for_an_earlier_core_is_none_for_the_next() {
-    let mut earlier = born(1 << 32);
+fn acceptance_for_an_earlier_instance_is_ignored() {
+    let mut earlier = new_session(1 << 32);
     earlier.reserve_sequence(NOW);
-    let stale = asked(&mut earlier)[0];
-    let mut session = born(2 << 32);
+    let stale = proposed_serials(&mut earlier)[0];
+    let mut session = new_session(2 << 32);
     session.reserve_sequence(NOW);
     session.handle_accepted(NOW, stale);
     assert_eq!(session.row().sequence_reserved, 0);
-    let serial = asked(&mut session)[0];
+    let serial = proposed_serials(&mut session)[0];
     session.handle_accepted(NOW, serial);
     assert_eq!(session.row().sequence_reserved, SEQUENCE_BLOCK);
     session.handle_accepted(NOW, serial);
@@ -188,7 +196,7 @@ fn an_answer_for_an_earlier_core_is_none_for_the_next() {
 #[test]
 fn the_text_of_a_terminate_request_explains_a_failed_login() {
     for (data, detail) in [(b"no MPPE", "no MPPE"), (b"\0<\xcdt\0\0\0", "")] {
-        let mut session = born(1);
+        let mut session = new_session(1);
         session.handle_input(NOW, &[&[0xff, 3, 0xc0, 0x21, 5, 1, 0, 11][..], data].concat());
         assert_eq!(
             session.reason(Cause::Terminated(Direction::Peer)).detail,

@@ -18,11 +18,11 @@ use holdfast_protocol::{SessionIds, TunnelId};
 use crate::reason;
 
 /// Time that an LNS has to accept the call before the next LNS is tried.
-const ANSWER_LIMIT: Duration = Duration::from_secs(6);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(6);
 /// Time to get at least a half-open tunnel to an LNS before the next LNS is tried.
-const TUNNEL_LIMIT: Duration = Duration::from_secs(10);
+const TUNNEL_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often to check for a tunnel that is being opened.
-const LOOK_AGAIN: Duration = Duration::from_millis(10);
+const TUNNEL_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Maximum subscriber frames buffered until an LNS accepts the call. The subscriber would retransmit these
 /// first requests only after seconds.
 const FRAMES_MAX: usize = 8;
@@ -32,7 +32,7 @@ pub type Attempt = (u32, SessionIds);
 
 /// Given two outbound calls for one session, returns the call of the older attempt, which is unused and must
 /// be cleared. Attempt numbers wrap around.
-pub fn outdated((latest, known): Attempt, (attempt, call): Attempt) -> Option<SessionIds> {
+pub fn superseded_call((latest, known): Attempt, (attempt, call): Attempt) -> Option<SessionIds> {
     let is_older = attempt.wrapping_sub(latest) > u32::MAX / 2;
     (known != call).then_some(if is_older { call } else { known })
 }
@@ -40,7 +40,7 @@ pub fn outdated((latest, known): Attempt, (attempt, call): Attempt) -> Option<Se
 /// An action or event that the caller must handle.
 #[derive(Debug, PartialEq)]
 pub enum Command<T> {
-    /// Find a tunnel to [`PassedOn::target`], and pass the result to [`PassedOn::handle_tunnel`].
+    /// Find a tunnel to [`LnsSelection::target`], and pass the result to [`LnsSelection::handle_tunnel`].
     FindTunnel,
     /// Cancel the call that this tunnel was asked to place.
     GiveUp(TunnelId),
@@ -63,7 +63,7 @@ pub enum Command<T> {
 
 /// The state machine that selects the next LNS for a switched session and tracks the outbound call.
 #[derive(Debug)]
-pub struct PassedOn<T> {
+pub struct LnsSelection<T> {
     /// The remaining LNSs. The first is the current target.
     targets: VecDeque<T>,
     attempt: u32,
@@ -81,7 +81,7 @@ pub struct PassedOn<T> {
     commands: VecDeque<Command<T>>,
 }
 
-impl<T> PassedOn<T> {
+impl<T> LnsSelection<T> {
     /// Starts with the first target. `first` is the first attempt number. It comes from the table's time, so
     /// that later attempts have higher numbers on any node.
     pub fn begin(targets: VecDeque<T>, first: u32) -> Self {
@@ -169,7 +169,7 @@ impl<T> PassedOn<T> {
     pub fn handle_tunnel(&mut self, now: Duration, tunnel: Option<TunnelId>) {
         self.asked = tunnel;
         self.waits_since.get_or_insert(now);
-        self.wake_at = Some(now + tunnel.map_or(LOOK_AGAIN, |_| ANSWER_LIMIT));
+        self.wake_at = Some(now + tunnel.map_or(TUNNEL_POLL_INTERVAL, |_| ANSWER_TIMEOUT));
     }
 
     /// Moves to the next LNS if the current one has timed out, or polls again for its tunnel.
@@ -178,7 +178,10 @@ impl<T> PassedOn<T> {
             return;
         }
         match self.asked {
-            None if self.waits_since.is_some_and(|since| since + TUNNEL_LIMIT <= now) => {
+            None if self
+                .waits_since
+                .is_some_and(|since| since + TUNNEL_TIMEOUT <= now) =>
+            {
                 self.handle_unusable(reason::of(Why::OnwardSilent, "no tunnel could be opened in time"));
             }
             None => self.find_tunnel(),
@@ -263,26 +266,26 @@ mod tests {
         Duration::from_millis(millis)
     }
 
-    fn wants(passed: &mut PassedOn<char>) -> Vec<Command<char>> {
+    fn drain_commands(passed: &mut LnsSelection<char>) -> Vec<Command<char>> {
         std::iter::from_fn(|| passed.poll_output()).collect()
     }
 
     #[test]
-    fn who_is_silent_or_refuses_is_left_for_the_next_and_the_last_word_is_told() {
-        let mut passed = PassedOn::begin(VecDeque::from(['a', 'b']), 40);
-        assert_eq!(wants(&mut passed), [Command::FindTunnel]);
+    fn timeout_or_refusal_tries_the_next_lns_and_reports_the_last_reason() {
+        let mut passed = LnsSelection::begin(VecDeque::from(['a', 'b']), 40);
+        assert_eq!(drain_commands(&mut passed), [Command::FindTunnel]);
         passed.handle_tunnel(at(0), None);
         passed.handle_timeout(at(10));
         assert_eq!(
-            wants(&mut passed),
+            drain_commands(&mut passed),
             [Command::FindTunnel],
             "its tunnel was not there yet"
         );
         passed.handle_tunnel(at(10), Some(CALL.0));
         passed.handle_timeout(at(6_009));
-        assert!(wants(&mut passed).is_empty());
+        assert!(drain_commands(&mut passed).is_empty());
         passed.handle_timeout(at(6_010));
-        let said = wants(&mut passed);
+        let said = drain_commands(&mut passed);
         assert_eq!(said[0], Command::GiveUp(CALL.0));
         assert!(matches!(
             said[1],
@@ -296,26 +299,32 @@ mod tests {
         passed.handle_tunnel(at(6_010), Some(CALL.0));
         let refusal = Arc::new(reason::of(Why::OnwardCleared, "full"));
         passed.handle_outcome(at(6_020), 40, Err(refusal.clone()));
-        assert!(wants(&mut passed).is_empty(), "that was the first attempt's");
+        assert!(
+            drain_commands(&mut passed).is_empty(),
+            "that was the first attempt's"
+        );
         passed.handle_outcome(at(6_030), 41, Err(refusal.clone()));
-        assert_eq!(wants(&mut passed).last(), Some(&Command::Over(refusal)));
+        assert_eq!(drain_commands(&mut passed).last(), Some(&Command::Over(refusal)));
     }
 
     #[test]
     fn a_target_that_never_gets_a_tunnel_is_given_up() {
-        let mut passed = PassedOn::begin(VecDeque::from(['a']), 1);
+        let mut passed = LnsSelection::begin(VecDeque::from(['a']), 1);
         for millis in (0..10_000).step_by(10) {
-            assert_eq!(wants(&mut passed), [Command::FindTunnel]);
+            assert_eq!(drain_commands(&mut passed), [Command::FindTunnel]);
             passed.handle_tunnel(at(millis), None);
             passed.handle_timeout(at(millis + 10));
         }
-        assert!(matches!(wants(&mut passed).last(), Some(Command::Over(_))));
+        assert!(matches!(
+            drain_commands(&mut passed).last(),
+            Some(Command::Over(_))
+        ));
     }
 
     #[test]
     fn targets_may_be_replaced_and_added_during_the_search() {
-        let mut passed = PassedOn::begin(VecDeque::from(['n']), 1);
-        wants(&mut passed);
+        let mut passed = LnsSelection::begin(VecDeque::from(['n']), 1);
+        drain_commands(&mut passed);
         passed.replace_target(vec!['a', 'b']);
         let mut tried = Vec::new();
         while let Some(command) = passed.poll_output() {
@@ -332,29 +341,29 @@ mod tests {
     }
 
     #[test]
-    fn one_late_copy_of_a_frame_that_has_waited_is_dropped() {
-        let mut passed = PassedOn::begin(VecDeque::from(['a']), 1);
+    fn one_late_duplicate_of_a_buffered_frame_is_dropped() {
+        let mut passed = LnsSelection::begin(VecDeque::from(['a']), 1);
         passed.handle_tunnel(at(0), Some(CALL.0));
         passed.handle_frame(vec![1]);
         passed.handle_outcome(at(5), 1, Ok(CALL));
-        wants(&mut passed);
+        drain_commands(&mut passed);
         [1, 2, 1]
             .into_iter()
             .for_each(|frame| passed.handle_frame(vec![frame]));
         assert_eq!(
-            wants(&mut passed),
+            drain_commands(&mut passed),
             [2, 1].map(|frame| Command::SendFrame(CALL, vec![frame]))
         );
     }
 
     #[test]
-    fn frames_wait_for_the_lns_and_its_end_is_his() {
-        let mut passed = PassedOn::begin(VecDeque::from(['a']), 1);
-        wants(&mut passed);
+    fn frames_are_buffered_until_accepted_and_session_ends_with_the_call() {
+        let mut passed = LnsSelection::begin(VecDeque::from(['a']), 1);
+        drain_commands(&mut passed);
         passed.handle_tunnel(at(0), Some(CALL.0));
         (0..20).for_each(|frame| passed.handle_frame(vec![frame]));
         passed.handle_outcome(at(5), 1, Ok(CALL));
-        let said = wants(&mut passed);
+        let said = drain_commands(&mut passed);
         assert_eq!(
             said[..2],
             [Command::Taken(CALL), Command::SendFrame(CALL, vec![0])]
@@ -363,6 +372,6 @@ mod tests {
         assert_eq!(passed.poll_timeout(), None);
         let end = Arc::new(reason::of(Why::OnwardCleared, ""));
         passed.handle_outcome(at(9), 1, Err(end.clone()));
-        assert_eq!(wants(&mut passed), [Command::Over(end)]);
+        assert_eq!(drain_commands(&mut passed), [Command::Over(end)]);
     }
 }

@@ -18,7 +18,7 @@ use holdfast_protocol::iana::{VENDOR_ADSL_FORUM, call_result, error_code, proxy_
 use holdfast_protocol::message::{Cdn, Iccn, Icrq, Message, Proxy};
 use holdfast_protocol::{CloseReason, Dial, NOT_IN_TIME, SessionId};
 
-use crate::reason::{self, End};
+use crate::reason::{self, SessionEnd};
 use crate::rows::grant_row::identity_row;
 use crate::session_change::Change;
 use crate::subscriber_profile::Identity;
@@ -29,11 +29,11 @@ use crate::{Now, rows, terminate_cause};
 const KEEPALIVE_BYTES: u64 = 16;
 
 /// A placeholder that the connection replaces with the real session ID.
-const ANY: SessionId = SessionId::new(1).expect("not zero");
+const PLACEHOLDER_SESSION_ID: SessionId = SessionId::new(1).expect("not zero");
 
 /// Which optional AVPs are relayed to the next LNS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Told {
+pub struct RelayOptions {
     /// Calling and called number.
     pub numbers: bool,
     /// Access line attributes (RFC 5515).
@@ -44,7 +44,12 @@ pub struct Told {
 
 /// Builds the ICRQ and ICCN of the outbound call for a session. `random_vector` is used to hide sensitive
 /// AVPs.
-pub fn dial(row: &SessionRow, told: Told, proxy: Option<&Proxy>, random_vector: [u8; 16]) -> Dial {
+pub fn build_outbound_call(
+    row: &SessionRow,
+    told: RelayOptions,
+    proxy: Option<&Proxy>,
+    random_vector: [u8; 16],
+) -> Dial {
     let proxy = proxy.filter(|_| told.proxy);
     let text = |text: &[u8]| (told.numbers && !text.is_empty()).then(|| text.to_vec());
     let line = row.line_attributes().filter(|_| told.line);
@@ -59,7 +64,7 @@ pub fn dial(row: &SessionRow, told: Told, proxy: Option<&Proxy>, random_vector: 
     Dial {
         icrq: Icrq {
             // Set by the connection.
-            assigned_session_id: row.id().unwrap_or(ANY),
+            assigned_session_id: row.id().unwrap_or(PLACEHOLDER_SESSION_ID),
             call_serial: row.call_serial,
             bearer_type: (row.bearer_type != 0).then_some(row.bearer_type),
             physical_channel: row.physical_channel.filter(|_| told.numbers),
@@ -82,7 +87,7 @@ pub fn dial(row: &SessionRow, told: Told, proxy: Option<&Proxy>, random_vector: 
 
 /// Builds proxy LCP and authentication AVPs, as a LAC would, for a subscriber whose credentials this node has
 /// collected. Returns `None` if the method has no Proxy Authen Type.
-pub fn proxy(request: &AuthRequest, handed: Handed) -> Option<Proxy> {
+pub fn build_proxy_avps(request: &AuthRequest, handed: Handed) -> Option<Proxy> {
     let (kind, challenge, response) = match &request.credential {
         Credential::Pap { password } => (proxy_authen::PAP, None, password.expose().to_vec()),
         Credential::ChapMd5 {
@@ -104,7 +109,13 @@ pub fn proxy(request: &AuthRequest, handed: Handed) -> Option<Proxy> {
 
 /// Builds the row of a session that the next LNS has accepted. Accounting and session lists then show the
 /// subscriber as online.
-pub fn row(before: &SessionRow, onward: Onward, user: &[u8], terms: &Terms, now: Now) -> SessionRow {
+pub fn switched_row(
+    before: &SessionRow,
+    onward: Onward,
+    user: &[u8],
+    terms: &SwitchedSettings,
+    now: Now,
+) -> SessionRow {
     let mut ppp = PppRow {
         user: user.to_vec(),
         classes: terms.identity.classes.clone(),
@@ -127,7 +138,7 @@ pub fn row(before: &SessionRow, onward: Onward, user: &[u8], terms: &Terms, now:
 
 /// The accounting and the time limits of a switched session.
 #[derive(Clone, Debug, Default)]
-pub struct Terms {
+pub struct SwitchedSettings {
     /// The subscriber's RADIUS identity.
     pub identity: Identity,
     /// Seconds between interim accounting records, or 0 for the configured interval.
@@ -157,14 +168,14 @@ pub fn can_apply(change: &Change) -> bool {
 
 /// A switched session's traffic, summed over both directions.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Moved {
+pub struct SwitchedTraffic {
     /// PPP frames.
     pub frames: u64,
     /// Total size of the frames.
     pub bytes: u64,
 }
 
-impl Moved {
+impl SwitchedTraffic {
     /// Returns whether there was traffic other than LCP echoes since `before`. The fast path does not inspect
     /// switched frames, so this is inferred from their average size.
     pub fn has_data_since(self, before: Self) -> bool {
@@ -174,7 +185,7 @@ impl Moved {
 }
 
 /// Describes why a tunnel to the next LNS closed.
-pub fn tunnel_end(closed: &CloseReason) -> Vec<u8> {
+pub fn describe_tunnel_close(closed: &CloseReason) -> Vec<u8> {
     let (what, said) = match closed {
         CloseReason::NoAnswer => ("the LNS does not answer", Vec::new()),
         CloseReason::Local(result) if result.text == NOT_IN_TIME.as_bytes() => {
@@ -203,8 +214,10 @@ pub fn tunnel_end(closed: &CloseReason) -> Vec<u8> {
 
 /// Returns the terminate cause and reason for a session that the next LNS ended, or that no LNS accepted. The
 /// PPP Disconnect Cause (RFC 3145) in the CDN distinguishes the same causes as for a local session.
-pub fn end(reason: &Reason) -> End {
-    let told = cdn_of_next(reason).map(|cdn| cdn.disconnect).unwrap_or_default();
+pub fn session_end(reason: &Reason) -> SessionEnd {
+    let told = cdn_from_next_lns(reason)
+        .map(|cdn| cdn.disconnect)
+        .unwrap_or_default();
     let is_told = |cause: &Cause| {
         // Implementations disagree on the direction field, except when it indicates which side hung up.
         let is_any_direction = !matches!(cause, Cause::Terminated(_));
@@ -227,13 +240,13 @@ pub fn end(reason: &Reason) -> End {
         }
         _ => reason::of(reason.why(), &reason.detail),
     };
-    End {
+    SessionEnd {
         terminate_cause: cause.map_or(terminate_cause::LOST_SERVICE, |cause| rows::cdn(cause).1),
         reason,
     }
 }
 
-fn cdn_of_next(reason: &Reason) -> Option<Cdn> {
+fn cdn_from_next_lns(reason: &Reason) -> Option<Cdn> {
     match Message::decode(reason.cdn.get(CONTROL_HEADER_LEN..)?, &Context::default()) {
         Ok(Message::Cdn(cdn)) => Some(cdn),
         _ => None,
@@ -241,8 +254,8 @@ fn cdn_of_next(reason: &Reason) -> Option<Cdn> {
 }
 
 /// Builds the CDN for the LAC. If the next LNS sent a CDN, its contents are relayed.
-pub fn cdn(reason: &Reason) -> Cdn {
-    if let Some(cdn) = cdn_of_next(reason) {
+pub fn cdn_for_lac(reason: &Reason) -> Cdn {
+    if let Some(cdn) = cdn_from_next_lns(reason) {
         return Cdn {
             assigned_session_id: None,
             ..cdn
@@ -269,8 +282,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn echoes_are_no_user_data() {
-        let moved = |frames, bytes| Moved { frames, bytes };
+    fn lcp_echoes_are_not_user_data() {
+        let moved = |frames, bytes| SwitchedTraffic { frames, bytes };
         let before = moved(100, 90_000);
         assert!(!before.has_data_since(before));
         assert!(!moved(104, 90_000 + 4 * 12).has_data_since(before));
@@ -286,7 +299,7 @@ mod tests {
                 ns: 0,
                 nr: 0,
             };
-            let end = end(&Reason {
+            let end = session_end(&Reason {
                 cdn: Message::Cdn(cdn).encode(header, None),
                 ..reason::of(Why::OnwardCleared, "")
             });

@@ -6,8 +6,8 @@ use holdfast_protocol::message::{Iccn, Icrq};
 use holdfast_protocol::v3::iana::pseudowire_type::PPP;
 use holdfast_protocol::{CallEnd, SessionId};
 
-use super::{CallRefusal, Command, Occurrence, Purpose, Tunnel, outbound, put};
-use crate::reason::{self, End};
+use super::{CallRefusal, Command, Purpose, Tunnel, TunnelCounter, outbound, put};
+use crate::reason::{self, SessionEnd};
 use crate::rows::session_kind::L2tpCall;
 use crate::rows::v3;
 use crate::{Now, rows, terminate_cause};
@@ -28,7 +28,7 @@ impl Tunnel {
     }
 
     pub(super) fn on_call_requested(&mut self, now: Now, peer: SessionId, icrq: &Icrq) {
-        self.count(Occurrence::CallReceived);
+        self.count(TunnelCounter::CallReceived);
         let ethernet = self
             .connection
             .requested_pseudowire(peer)
@@ -66,7 +66,7 @@ impl Tunnel {
             circuit.write(&mut row);
             self.circuit_names.insert(circuit.ethernet.name, session);
         }
-        self.complete(session, &mut row);
+        self.complete_row(session, &mut row);
         self.sessions.insert(session);
         self.waiting.insert(session, row.clone());
         self.changes.push_back(put(row, None));
@@ -114,7 +114,7 @@ impl Tunnel {
             self.on_circuit_connected(now, session, row);
             return None;
         }
-        self.complete(session, &mut row);
+        self.complete_row(session, &mut row);
         self.under_way.put(session, &row);
         let proxy = (!iccn.proxy.is_empty()).then(|| Box::new(iccn.proxy.clone()));
         self.changes.push_back(put(row.clone(), None));
@@ -129,7 +129,7 @@ impl Tunnel {
     pub(super) fn on_call_closed(&mut self, now: Now, session: SessionId, how: &CallEnd) {
         let was_connected = !self.waiting.contains_key(&session);
         if !was_connected {
-            self.count(Occurrence::CallAbandoned);
+            self.count(TunnelCounter::CallAbandoned);
         }
         if matches!(how, CallEnd::Peer(Some(_))) {
             self.commands.push_back(Command::ClearedByPeer(session));
@@ -138,14 +138,14 @@ impl Tunnel {
         let reason = match self.purpose {
             _ if self.waiting.get(&session).is_some_and(is_outgoing) => reason::of_unanswered_call(how),
             Purpose::Access if self.site_calls.contains_key(&session) || self.is_circuit(session) => {
-                reason::of_own_call(how)
+                reason::of_site_call(how)
             }
             Purpose::Access => reason::of_call(how, was_connected),
-            Purpose::Ethernet | Purpose::Static => reason::of_own_call(how),
+            Purpose::Ethernet | Purpose::Static => reason::of_site_call(how),
             Purpose::Switching => outbound::reason_of_outbound_leg(how),
-            Purpose::Site => reason::of_own_call(how),
+            Purpose::Site => reason::of_site_call(how),
         };
-        let end = self.ending.remove(&session).unwrap_or_else(|| End {
+        let end = self.ending.remove(&session).unwrap_or_else(|| SessionEnd {
             terminate_cause: terminate_cause::of_call(how),
             reason: self.refusals.remove(&session).unwrap_or(reason),
         });

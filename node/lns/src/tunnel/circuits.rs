@@ -11,10 +11,10 @@ use holdfast_protocol::message::Cdn;
 use holdfast_protocol::v3::iana::circuit_status::{ACTIVE, ATTACHMENT_FAULT};
 use holdfast_protocol::v3::{Cookie, Pseudowire};
 
-use super::outbound::{OwnCall, own_call};
+use super::outbound::{LocalCallRequest, minimal_call};
 use super::{CallRefusal, Command, Purpose, Tunnel, put};
-use crate::reason::End;
-use crate::rows::ethernet::{self, Circuit};
+use crate::reason::SessionEnd;
+use crate::rows::ethernet::{self, CircuitSettings};
 use crate::rows::v3;
 use crate::{Now, rows};
 
@@ -22,7 +22,7 @@ use crate::{Now, rows};
 pub trait CircuitPolicy: Debug {
     /// # Errors
     /// The result code for the CDN.
-    fn find(&self, requested: &Pseudowire) -> Result<Circuit, ResultCode>;
+    fn find(&self, requested: &Pseudowire) -> Result<CircuitSettings, ResultCode>;
 
     /// Returns the name of the requested pseudowire, even if the request is refused.
     fn name(&self, _requested: &Pseudowire) -> Option<String> {
@@ -37,7 +37,7 @@ impl Tunnel {
     }
 
     /// Requests a pseudowire from the peer, or opens the static one. Does nothing if the tunnel has it already.
-    pub fn open_circuit(&mut self, now: Now, circuit: &Circuit) {
+    pub fn open_circuit(&mut self, now: Now, circuit: &CircuitSettings) {
         let is_there = self.circuit_names.contains_key(&circuit.ethernet.name);
         if is_there || self.state_now() != TunnelState::Established || !self.is_v3() {
             return;
@@ -49,11 +49,12 @@ impl Tunnel {
         };
         self.circuit_names
             .extend(placed.map(|session| (circuit.ethernet.name.clone(), session)));
-        self.settle(now);
+        self.process_pending(now);
     }
 
-    /// Applies changed settings to an open pseudowire, and reports a change of its attachment circuit to the peer (V-42).
-    pub fn update_circuit(&mut self, now: Now, session: SessionId, circuit: &Circuit) {
+    /// Applies changed settings to an open pseudowire, and reports a change of its attachment circuit to the
+    /// peer (V-42).
+    pub fn update_circuit(&mut self, now: Now, session: SessionId, circuit: &CircuitSettings) {
         let Some(before) = self.pseudowires.row(session).filter(|row| row.is_open()) else {
             return;
         };
@@ -71,7 +72,7 @@ impl Tunnel {
         if row != *before {
             self.put_circuit(session, row);
         }
-        self.settle(now);
+        self.process_pending(now);
     }
 
     /// Commits the block of sequence numbers that begins at `from`, unless that has been done.
@@ -82,7 +83,7 @@ impl Tunnel {
             .filter(|row| row.sequence_reserved <= from)
         {
             self.put_with_next_block(session, SessionRow::clone(&row));
-            self.settle(now);
+            self.process_pending(now);
         }
     }
 
@@ -92,7 +93,7 @@ impl Tunnel {
         now: Now,
         peer: SessionId,
         requested: &Pseudowire,
-    ) -> Option<Circuit> {
+    ) -> Option<CircuitSettings> {
         let found = match &self.circuits {
             _ if self.sessions.len() >= self.max_sessions => {
                 Err(CallRefusal::TunnelSessions.incoming_result())
@@ -124,7 +125,7 @@ impl Tunnel {
 
     fn open_from(&mut self, now: Now, session: SessionId, mut row: SessionRow, first_number: u64) {
         ethernet::open(now, &mut row);
-        self.complete(session, &mut row);
+        self.complete_row(session, &mut row);
         self.under_way.put(session, &row);
         // A node starts its sequence numbers at the end of the first reserved block that it sees.
         row.sequence_reserved = first_number;
@@ -160,21 +161,24 @@ impl Tunnel {
     }
 
     /// Removes a static pseudowire's tunnel. There is no control connection, so the peer is not notified.
-    pub(super) fn end_static(&mut self, end: End) {
+    pub(super) fn end_static(&mut self, end: SessionEnd) {
         if !std::mem::replace(&mut self.abandoned, true) {
             self.end = end;
             self.drop_sessions();
         }
     }
 
-    fn dial_circuit(&mut self, now: Now, circuit: &Circuit) -> Option<SessionId> {
+    fn dial_circuit(&mut self, now: Now, circuit: &CircuitSettings) -> Option<SessionId> {
         let mut wire = circuit.wire.clone();
         wire.receive.cookie = circuit
             .cookie
             .map_or_else(Cookie::default, |length| length.cookie(self.entropy.next_u64()));
         wire.tie_breaker = Some(self.entropy.next_u64());
         let called_number = v3::remote_end_text(&wire.remote_end_id).into_bytes();
-        let call = OwnCall::Incoming(Box::new(own_call(self.entropy.next_u64() as u32)), Box::new(wire));
+        let call = LocalCallRequest::Incoming(
+            Box::new(minimal_call(self.entropy.next_u64() as u32)),
+            Box::new(wire),
+        );
         let mut dialled = circuit.clone();
         (dialled.ethernet.is_dialled, dialled.ethernet.is_down) = (true, false);
         self.place(now, call, |row| {
@@ -183,12 +187,12 @@ impl Tunnel {
         })
     }
 
-    fn open_static(&mut self, now: Now, circuit: &Circuit) -> Option<SessionId> {
+    fn open_static(&mut self, now: Now, circuit: &CircuitSettings) -> Option<SessionId> {
         let session = self.draw_session_id()?;
         let mut row = rows::session_from_icrq(
             self.id,
             session,
-            &own_call(0).icrq,
+            &minimal_call(0).icrq,
             self.accounting_id(),
             now.table_ms,
         );

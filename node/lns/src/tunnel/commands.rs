@@ -12,8 +12,8 @@ use holdfast_protocol::{CloseReason, SessionId};
 
 #[cfg(doc)]
 use super::Tunnel;
-use crate::address_reuse::Inherited;
-use crate::reason::End;
+use crate::address_reuse::ReusedNetwork;
+use crate::reason::SessionEnd;
 use crate::rows::expiry::ExpiryChange;
 
 /// An output of the tunnel. The caller must execute the commands in order.
@@ -82,7 +82,7 @@ pub enum Command {
     /// The tombstone has been removed.
     Finished,
     /// Increment a counter.
-    Count(Occurrence),
+    Count(TunnelCounter),
 }
 
 /// A session whose change the table has refused.
@@ -102,7 +102,7 @@ pub struct RefusedSession {
 
 /// A tunnel event that is counted in the metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Occurrence {
+pub enum TunnelCounter {
     /// A control message arrived.
     ControlReceived,
     /// A duplicate control message arrived.
@@ -159,12 +159,12 @@ pub enum CallRefusal {
 impl CallRefusal {
     /// Returns the error message for the CDN.
     pub const fn text(self) -> &'static str {
-        self.answer().1
+        self.error_code_and_text().1
     }
 
     /// The result code that refuses an ICRQ.
     pub fn incoming_result(self) -> ResultCode {
-        let (error, text) = self.answer();
+        let (error, text) = self.error_code_and_text();
         ResultCode::with_error(call_result::GENERAL_ERROR, error, text)
     }
 
@@ -183,7 +183,7 @@ impl CallRefusal {
     }
 
     /// Error code (with result 2) and text for the LAC.
-    const fn answer(self) -> (u16, &'static str) {
+    const fn error_code_and_text(self) -> (u16, &'static str) {
         match self {
             Self::ShuttingDown => (error_code::TRY_ANOTHER, "shutting down"),
             Self::NoTun => (error_code::TRY_ANOTHER, "no route to the core"),
@@ -214,14 +214,14 @@ pub enum SessionRequest {
         /// A stale session of the same user that this session replaces.
         replaces: Option<SessionKey>,
         /// The row's networks that are still in hold-down for another user.
-        inherits: Vec<Inherited>,
+        inherits: Vec<ReusedNetwork>,
         /// Committed together with the row.
         expiry: ExpiryChange,
     },
     /// The session has restarted after [`Command::Refused`]. All later requests come from the new instance.
     BegunAnew,
     /// The link is terminating. Use this reason if the LAC clears the call first.
-    Ending(End),
+    Ending(SessionEnd),
     /// The login was rejected, but the subscriber may retry. Use this reason if the LAC clears the call now.
     /// `None` withdraws the reason.
     Refused(Option<Reason>),
@@ -230,6 +230,6 @@ pub enum SessionRequest {
         /// The CDN to send to the peer.
         cdn: Cdn,
         /// The cause and reason for accounting and the history.
-        end: End,
+        end: SessionEnd,
     },
 }

@@ -9,7 +9,7 @@ use holdfast_cluster::limits::{SESSION_CHANGES_MAX, TOMBSTONE_MS};
 use holdfast_cluster::records::{QueuedMessage, TunnelState};
 use holdfast_protocol::Progress;
 
-use super::{Command, Release, Tunnel};
+use super::{Command, HeldOutput, Tunnel};
 use crate::{Now, rows};
 
 impl Tunnel {
@@ -18,7 +18,7 @@ impl Tunnel {
         match refusal {
             None => {
                 self.release(now, revision);
-                self.settle(now);
+                self.process_pending(now);
             }
             Some(refusal) => self.on_refused(now, revision, refusal),
         }
@@ -72,7 +72,7 @@ impl Tunnel {
                 ),
                 false => Default::default(),
             };
-            let release = Release {
+            let release = HeldOutput {
                 progress,
                 effects,
                 extensions,
@@ -115,7 +115,7 @@ impl Tunnel {
             let count = self.changes.len().min(SESSION_CHANGES_MAX);
             self.changes.drain(..count).collect()
         };
-        let update = self.update(now);
+        let update = self.take_state_update(now);
         let is_over = matches!(self.state, TunnelState::Closing | TunnelState::Closed);
         ChangeTunnel {
             tunnel_id: u32::from(self.id.get()),
@@ -133,7 +133,7 @@ impl Tunnel {
     }
 
     /// Returns the update for the tunnel's row if the tunnel's state has changed.
-    pub(super) fn update(&mut self, now: Now) -> Option<TunnelUpdate> {
+    pub(super) fn take_state_update(&mut self, now: Now) -> Option<TunnelUpdate> {
         let state = self.state_now();
         if state == self.state {
             return None;
@@ -152,7 +152,7 @@ impl Tunnel {
             state: Some(state.into()),
             deadline_ms: Some(self.deadline_ms),
             close_reason: self.close_reason.take().map(|reason| rows::close_reason(&reason)),
-            ..self.answer_of_peer(was_half_open)
+            ..self.update_from_sccrp(was_half_open)
         })
     }
 

@@ -8,9 +8,9 @@ use holdfast_cluster::extensions::{Extension, Extensions, Undecodable};
 use holdfast_cluster::records::{Expiry, TunnelState, Why};
 use holdfast_protocol::SessionId;
 
-use super::{Command, Release, Tunnel};
+use super::{Command, HeldOutput, Tunnel};
 use crate::proposals::InFlight;
-use crate::reason::{self, End};
+use crate::reason::{self, SessionEnd};
 use crate::rows::expiry::ExpiryChange;
 use crate::{Now, terminate_cause};
 
@@ -48,13 +48,13 @@ impl Tunnel {
             .retain(|command| matches!(command, Command::Propose(_)));
         self.abandoned = true;
         if self.state != TunnelState::Closed {
-            self.end = End {
+            self.end = SessionEnd {
                 terminate_cause: terminate_cause::NAS_ERROR,
                 reason: reason::of(Why::Internal, format!("cannot decode the tunnel's {what}")),
             };
             self.drop_sessions();
         }
-        self.settle(now);
+        self.process_pending(now);
     }
 
     pub(super) fn change_expiry(&mut self, session: SessionId, change: ExpiryChange) {
@@ -79,7 +79,7 @@ impl Tunnel {
     }
 }
 
-impl Release {
+impl HeldOutput {
     /// Builds the command that proposes `change` together with these extension changes.
     pub(super) fn proposal(&self, change: Arc<ChangeTunnel>) -> Command {
         match self.extensions.is_empty() {
@@ -90,6 +90,6 @@ impl Release {
 }
 
 /// The command that proposes a change again.
-pub(super) fn repeat(pending: &InFlight<Arc<ChangeTunnel>, Release>) -> Command {
+pub(super) fn resubmit(pending: &InFlight<Arc<ChangeTunnel>, HeldOutput>) -> Command {
     pending.on_accept.proposal(pending.change.clone())
 }

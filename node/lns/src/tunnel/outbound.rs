@@ -22,9 +22,9 @@ use holdfast_protocol::message::{Cdn, Iccn, Icrq, Message, Ocrq, Sccrq};
 use holdfast_protocol::v3::{Local, Offer, Pseudowire};
 use holdfast_protocol::{CallEnd, CloseReason, Connection, Dial, SessionId, SessionIds, Settings, TunnelId};
 
-use super::{Command, Occurrence, Purpose, Tunnel, outgoing, put};
+use super::{Command, Purpose, Tunnel, TunnelCounter, outgoing, put};
 use crate::dialling::endpoint::Endpoint;
-use crate::reason::{self, End};
+use crate::reason::{self, SessionEnd};
 use crate::rows::session_kind::{L2tpCall, Leg, SessionKind};
 use crate::rows::v3;
 use crate::switching::relayed_avps;
@@ -32,20 +32,20 @@ use crate::{Now, rows, terminate_cause};
 
 /// An outbound tunnel without calls is closed after this time, because its `[[forward]]` may have been
 /// removed.
-const IDLE: Duration = Duration::from_secs(300);
+const IDLE_TUNNEL_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// An established tunnel gets no new calls once a message has been unacknowledged for this long: its peer may have restarted. Its sessions
-/// stay, and it gets calls again with the next acknowledgement.
-const STALLED: Duration = Duration::from_secs(4);
+/// An established tunnel gets no new calls once a message has been unacknowledged for this long: its peer may
+/// have restarted. Its sessions stay, and it gets calls again with the next acknowledgement.
+const STALL_TIMEOUT: Duration = Duration::from_secs(4);
 /// The stall timeout of a half-open tunnel, whose SCCRQ is retransmitted with growing backoff.
-const STALLED_HALF_OPEN: Duration = Duration::from_secs(10);
+const HALF_OPEN_STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The connect speed in bit/s that a site-to-site call reports. The real speed is that of the network path.
-pub(super) const SPEED: u32 = 1_000_000_000;
+pub(super) const NOMINAL_SPEED: u32 = 1_000_000_000;
 
 /// A request to place the outbound call of a switched session.
 #[derive(Clone, Debug)]
-pub struct Bring {
+pub struct OutboundCall {
     /// The inbound leg that is being switched.
     pub caller: Caller,
     /// The ICRQ and ICCN for the next LNS.
@@ -54,7 +54,7 @@ pub struct Bring {
 
 /// A call that this side requests.
 #[derive(Debug)]
-pub(super) enum OwnCall {
+pub(super) enum LocalCallRequest {
     /// The pseudowire is used only in L2TPv3.
     Incoming(Box<Dial>, Box<Pseudowire>),
     Outgoing(Ocrq),
@@ -62,7 +62,7 @@ pub(super) enum OwnCall {
 
 /// The state that only an outbound tunnel needs.
 #[derive(Debug)]
-pub(super) struct Dialling {
+pub(super) struct OutboundState {
     peer: Option<SocketAddr>,
     /// Whether the peer has answered from a different port than the dialled one.
     has_moved: bool,
@@ -72,7 +72,7 @@ pub(super) struct Dialling {
     stalls: Option<(u16, Duration)>,
 }
 
-impl Dialling {
+impl OutboundState {
     pub(super) fn new(row: &TunnelRow) -> Self {
         Self {
             peer: rows::peer(row),
@@ -84,11 +84,11 @@ impl Dialling {
 }
 
 /// Stores the dialled endpoint in a tunnel's first row, because `peer` cannot hold a DNS name.
-pub fn note_endpoint(row: &mut TunnelRow, endpoint: &Endpoint) {
+pub fn store_dialled_endpoint(row: &mut TunnelRow, endpoint: &Endpoint) {
     row.set_dialled_endpoint(endpoint.to_string());
 }
 
-/// Returns the endpoint that [`note_endpoint`] stored, or the peer's address for a row of an earlier release.
+/// Returns the endpoint that [`store_dialled_endpoint`] stored, or the peer's address for a row of an earlier release.
 /// Returns `None` for a tunnel that a LAC opened.
 pub fn dialled_endpoint(row: &TunnelRow) -> Option<Endpoint> {
     let peer = row
@@ -130,14 +130,14 @@ impl Tunnel {
     pub fn handle_input_from(&mut self, now: Now, from: SocketAddr, datagram: &[u8]) {
         // A static pseudowire accepts no control messages (V-49).
         if self.purpose == Purpose::Static {
-            return self.count(Occurrence::ControlDropped);
+            return self.count(TunnelCounter::ControlDropped);
         }
         let has_answered = |tunnel: &Self| tunnel.connection.progress().received != 0;
         if self.dialled_peer().is_none_or(|peer| peer.port() == from.port()) {
             return self.handle_input(now, datagram);
         }
         if self.state != TunnelState::HalfOpen || has_answered(self) {
-            return self.count(Occurrence::ControlDropped);
+            return self.count(TunnelCounter::ControlDropped);
         }
         self.receive(now, datagram);
         // A bare acknowledgement does not determine the port.
@@ -150,7 +150,7 @@ impl Tunnel {
                 .for_each(|peer| peer.set_port(from.port()));
             dialling.has_moved = true;
         }
-        self.settle(now);
+        self.process_pending(now);
     }
 
     /// Returns the peer's current address, for an outbound tunnel.
@@ -163,15 +163,15 @@ impl Tunnel {
         self.dialling.as_ref()?.stalls.map(|(_, at)| at)
     }
 
-    pub(super) fn watch_acknowledgements(&mut self, now: Now) {
+    pub(super) fn update_stall_deadline(&mut self, now: Now) {
         let Some(dialling) = &mut self.dialling else {
             return;
         };
         let acknowledged = self.connection.progress().acknowledged;
         let (since, limit) = match self.state {
             // Acknowledging the SCCRQ is not enough: the SCCRP has to come.
-            TunnelState::HalfOpen => (0, STALLED_HALF_OPEN),
-            TunnelState::Established if acknowledged != self.next_to_send => (acknowledged, STALLED),
+            TunnelState::HalfOpen => (0, HALF_OPEN_STALL_TIMEOUT),
+            TunnelState::Established if acknowledged != self.next_to_send => (acknowledged, STALL_TIMEOUT),
             _ => return dialling.stalls = None,
         };
         let unchanged = dialling.stalls.filter(|(known, _)| *known == since);
@@ -180,12 +180,14 @@ impl Tunnel {
 
     /// Places an outbound call as soon as the tunnel is established. The result appears in the call's row, or
     /// in a [`Command::NotBrought`] if the call never got a row.
-    pub fn bring(&mut self, now: Now, bring: Bring) {
-        let Bring { caller, dial } = bring;
+    pub fn bring(&mut self, now: Now, bring: OutboundCall) {
+        let OutboundCall { caller, dial } = bring;
         if self
-            .place(now, OwnCall::Incoming(Box::new(dial), Box::default()), |row| {
-                row.caller = Some(caller)
-            })
+            .place(
+                now,
+                LocalCallRequest::Incoming(Box::new(dial), Box::default()),
+                |row| row.caller = Some(caller),
+            )
             .is_none()
         {
             // The tunnel has just become full or closed. The empty reason makes the requester retry
@@ -193,31 +195,35 @@ impl Tunnel {
             let reason = Reason::default();
             self.commands.push_back(Command::NotBrought { caller, reason });
         }
-        self.settle(now);
+        self.process_pending(now);
     }
 
     /// Places the call of a site-to-site tunnel, unless it already exists. The tunnel closes when that call
     /// ends.
-    pub fn dial_out(&mut self, now: Now, site: Site, v3: Option<&v3::Dialling>) {
+    pub fn dial_out(&mut self, now: Now, site: Site, v3: Option<&v3::DialSettings>) {
         if self.is_up() && self.sessions.is_empty() {
-            let dial = own_call(self.entropy.next_u64() as u32);
+            let dial = minimal_call(self.entropy.next_u64() as u32);
             let wire = v3
                 .map(|v3| v3.pseudowire(self.entropy.next_u64()))
                 .unwrap_or_default();
-            self.place_for_site(now, OwnCall::Incoming(Box::new(dial), Box::new(wire)), site);
+            self.place_for_site(
+                now,
+                LocalCallRequest::Incoming(Box::new(dial), Box::new(wire)),
+                site,
+            );
         }
     }
 
-    pub(super) fn place_for_site(&mut self, now: Now, call: OwnCall, site: Site) {
-        self.note_site();
+    pub(super) fn place_for_site(&mut self, now: Now, call: LocalCallRequest, site: Site) {
+        self.mark_as_site_tunnel();
         let name = site.name.clone();
         let placed = self.place(now, call, |row| row.site = Some(Box::new(site)));
         self.site_calls.extend(placed.map(|session| (session, name)));
-        self.settle(now);
+        self.process_pending(now);
     }
 
     /// Marks an outbound tunnel as dedicated to one site's call.
-    pub(super) fn note_site(&mut self) {
+    pub(super) fn mark_as_site_tunnel(&mut self) {
         if self.dialling.is_some() {
             self.purpose = Purpose::Site;
         }
@@ -232,7 +238,7 @@ impl Tunnel {
     /// (RFC 2661 §4.4.3).
     pub fn cross(&mut self, now: Now, sccrq: &Sccrq) {
         self.connection.resolve_tie(now.monotonic, sccrq);
-        self.settle(now);
+        self.process_pending(now);
     }
 
     /// Places a call and returns its session ID, or `None` if the tunnel cannot take it. `mark` writes the
@@ -240,17 +246,17 @@ impl Tunnel {
     pub(super) fn place(
         &mut self,
         now: Now,
-        call: OwnCall,
+        call: LocalCallRequest,
         mark: impl FnOnce(&mut SessionRow),
     ) -> Option<SessionId> {
         let has_room = self.sessions.len() < self.max_sessions;
         let id = has_room.then(|| self.draw_session_id())??;
         let (icrq, placed) = match call {
-            OwnCall::Incoming(dial, wire) => (
+            LocalCallRequest::Incoming(dial, wire) => (
                 dial.icrq.clone(),
                 self.connection.place_pseudowire(now.monotonic, id, *dial, *wire),
             ),
-            OwnCall::Outgoing(ocrq) => (
+            LocalCallRequest::Outgoing(ocrq) => (
                 outgoing::as_icrq(&ocrq),
                 self.connection.place_outgoing_call(now.monotonic, id, ocrq),
             ),
@@ -272,7 +278,7 @@ impl Tunnel {
 
     /// Closes a site-to-site tunnel whose call has ended. The site is then redialled from scratch, possibly
     /// at another address.
-    pub(super) fn close_with_call(&mut self, now: Now) {
+    pub(super) fn close_if_site_call_ended(&mut self, now: Now) {
         let has_one_call = match self.purpose {
             Purpose::Site => true,
             Purpose::Access | Purpose::Switching | Purpose::Ethernet | Purpose::Static => false,
@@ -288,8 +294,12 @@ impl Tunnel {
 
     /// Closes this tunnel because another link to the same site makes it redundant.
     pub fn close_spare(&mut self, now: Now) {
-        let result = ResultCode::with_error(stop_result::GENERAL_REQUEST, error_code::NONE, reason::SPARE);
-        let end = End {
+        let result = ResultCode::with_error(
+            stop_result::GENERAL_REQUEST,
+            error_code::NONE,
+            reason::REDUNDANT_LINK_TEXT,
+        );
+        let end = SessionEnd {
             terminate_cause: terminate_cause::ADMIN_RESET,
             reason: reason::of(Why::SiteSpare, ""),
         };
@@ -311,7 +321,7 @@ impl Tunnel {
                 now,
                 id,
                 cdn,
-                End {
+                SessionEnd {
                     terminate_cause: terminate_cause::LOST_CARRIER,
                     reason: end,
                 },
@@ -320,7 +330,7 @@ impl Tunnel {
     }
 
     /// Proposes the rows of the calls that were waiting for the tunnel to be established.
-    pub(super) fn say_brought(&mut self) {
+    pub(super) fn propose_queued_calls(&mut self) {
         for id in std::mem::take(&mut self.unsaid) {
             let row = self.waiting.get(&id).cloned();
             self.changes.extend(row.map(|row| put(row, None)));
@@ -337,7 +347,7 @@ impl Tunnel {
             if row.is_ethernet() {
                 return self.on_circuit_connected(now, id, row);
             }
-            self.complete(id, &mut row);
+            self.complete_row(id, &mut row);
             self.changes.push_back(put(row.clone(), None));
             self.under_way.put(id, &row);
             let start = self.start_service(id, Arc::new(row));
@@ -352,7 +362,7 @@ impl Tunnel {
             true => Why::OnwardCleared,
             false => Why::OnwardSilent,
         };
-        self.end.reason = reason::of(why, relayed_avps::tunnel_end(closed));
+        self.end.reason = reason::of(why, relayed_avps::describe_tunnel_close(closed));
         for row in self.unsaid.iter().filter_map(|id| self.waiting.get(id)) {
             match SessionKind::of(row) {
                 SessionKind::Switched(Leg::Outbound(&caller)) => {
@@ -378,10 +388,10 @@ impl Tunnel {
     }
 
     /// Starts or stops the idle timer. Only the side that has opened a tunnel closes it for being idle.
-    pub(super) fn watch_idle(&mut self, now: Now) {
+    pub(super) fn update_idle_timer(&mut self, now: Now) {
         let is_idle =
             self.dialling.is_some() && self.state == TunnelState::Established && self.sessions.is_empty();
-        let until = self.idle_until.unwrap_or(now.monotonic + IDLE);
+        let until = self.idle_until.unwrap_or(now.monotonic + IDLE_TUNNEL_TIMEOUT);
         self.idle_until = is_idle.then_some(until);
     }
 
@@ -393,14 +403,14 @@ impl Tunnel {
     }
 
     /// Clears our unanswered calls after a restore, because their prepared ICCNs are not stored.
-    pub(super) fn give_up_unanswered(&mut self, now: Now) {
+    pub(super) fn clear_unanswered_calls(&mut self, now: Now) {
         let is_ours = |row: &SessionRow| L2tpCall::of(row).initiator == Initiator::Local;
         let unanswered = self.waiting.iter().filter(|(_, row)| is_ours(row));
         let unanswered: Vec<_> = unanswered.map(|(id, _)| *id).collect();
         for id in unanswered {
             let cdn = Cdn::new(ResultCode::new(call_result::ADMINISTRATIVE));
             let _ = self.connection.close_call(now.monotonic, id, cdn);
-            let end = End {
+            let end = SessionEnd {
                 terminate_cause: terminate_cause::NAS_REBOOT,
                 // The empty reason blames no peer, and makes the requester retry immediately.
                 reason: Reason::default(),
@@ -411,7 +421,7 @@ impl Tunnel {
 
     /// Builds the row update from the SCCRP of an outbound tunnel. `is_new` is true when the tunnel leaves
     /// the half-open state.
-    pub(super) fn answer_of_peer(&self, is_new: bool) -> TunnelUpdate {
+    pub(super) fn update_from_sccrp(&self, is_new: bool) -> TunnelUpdate {
         let (peer, id) = (self.connection.peer(), rows::peer_tunnel_id(&self.connection));
         let (Some(dialling), Some(id), true) = (&self.dialling, id, is_new) else {
             return TunnelUpdate::default();
@@ -435,7 +445,7 @@ impl Tunnel {
 }
 
 /// Builds a minimal ICRQ and ICCN, for a site or pseudowire call that has no access line to describe.
-pub(super) fn own_call(serial: u32) -> Dial {
+pub(super) fn minimal_call(serial: u32) -> Dial {
     Dial {
         icrq: Icrq {
             // Set by the connection.
@@ -449,7 +459,7 @@ pub(super) fn own_call(serial: u32) -> Dial {
             vendor_avps: Vec::new(),
         },
         iccn: Iccn {
-            tx_speed: SPEED,
+            tx_speed: NOMINAL_SPEED,
             framing_type: framing::SYNCHRONOUS,
             ..Iccn::default()
         },
@@ -476,13 +486,13 @@ pub fn tie_breaker(row: &TunnelRow) -> Option<u64> {
 pub(super) fn reason_of_outbound_leg(end: &CallEnd) -> Reason {
     Reason {
         why: Why::OnwardCleared.into(),
-        cdn: encoded(end),
+        cdn: encode_cdn(end),
         ..reason::of_call(end, true)
     }
 }
 
 /// Encodes the CDN that ended the call, whichever side sent it.
-fn encoded(end: &CallEnd) -> Vec<u8> {
+fn encode_cdn(end: &CallEnd) -> Vec<u8> {
     let cdn = match end {
         CallEnd::Peer(Some(cdn)) => Cdn::clone(cdn),
         CallEnd::Local(result) => Cdn::new(result.clone()),

@@ -13,8 +13,8 @@ use holdfast_protocol::SessionId;
 use holdfast_protocol::iana::{bearer, framing};
 use holdfast_protocol::message::{Iccn, Icrq, Occn, Ocrq};
 
-use super::outbound::{OwnCall, SPEED};
-use super::{CallRefusal, Command, Occurrence, Purpose, Tunnel};
+use super::outbound::{LocalCallRequest, NOMINAL_SPEED};
+use super::{CallRefusal, Command, Purpose, Tunnel, TunnelCounter};
 use crate::{Now, rows};
 
 /// Decides which numbers a tunnel's peer may call.
@@ -30,8 +30,8 @@ impl Tunnel {
     }
 
     pub(super) fn on_outgoing_call_requested(&mut self, now: Now, peer: SessionId, ocrq: &Ocrq) {
-        self.count(Occurrence::CallReceived);
-        self.count(Occurrence::OutgoingCallReceived);
+        self.count(TunnelCounter::CallReceived);
+        self.count(TunnelCounter::OutgoingCallReceived);
         let forbidden = match &self.numbers {
             Some(numbers) => numbers.refusal(&ocrq.called_number),
             None => Some(CallRefusal::OutgoingCallsOff),
@@ -48,7 +48,7 @@ impl Tunnel {
     /// Accepts and connects an outgoing call. Returns `None` if no session ID is free or the send queue is
     /// full. If only the OCRP could be queued, the call times out.
     fn answer(&mut self, now: Now, peer: SessionId, ocrq: &Ocrq) -> Option<()> {
-        let (session, occn) = (self.draw_session_id()?, answer_to(ocrq));
+        let (session, occn) = (self.draw_session_id()?, build_occn(ocrq));
         self.connection
             .accept_outgoing_call(now.monotonic, peer, session)
             .ok()?;
@@ -81,8 +81,8 @@ impl Tunnel {
         }
     }
 
-    /// Calls a site's number, unless the tunnel has a call for that site. A tunnel that we have opened for the site is closed
-    /// with the call.
+    /// Calls a site's number, unless the tunnel has a call for that site. A tunnel that we have opened for
+    /// the site is closed with the call.
     pub fn call_site(&mut self, now: Now, site: Site, number: &[u8]) {
         let may_call = match self.purpose {
             Purpose::Access => self.state == TunnelState::Established && self.calls_refused.is_none(),
@@ -90,8 +90,8 @@ impl Tunnel {
             Purpose::Ethernet | Purpose::Static => false,
         };
         if may_call && self.is_up() && !self.site_calls.values().any(|name| *name == site.name) {
-            let ocrq = request(self.entropy.next_u64() as u32, number);
-            self.place_for_site(now, OwnCall::Outgoing(ocrq), site);
+            let ocrq = build_ocrq(self.entropy.next_u64() as u32, number);
+            self.place_for_site(now, LocalCallRequest::Outgoing(ocrq), site);
         }
     }
 
@@ -110,13 +110,13 @@ impl Tunnel {
 }
 
 /// Builds an OCRQ that accepts any speed, bearer and framing.
-fn request(call_serial: u32, number: &[u8]) -> Ocrq {
+fn build_ocrq(call_serial: u32, number: &[u8]) -> Ocrq {
     Ocrq {
         // Set by the connection.
         assigned_session_id: SessionId::new(1).expect("not zero"),
         call_serial,
         minimum_bps: 0,
-        maximum_bps: SPEED,
+        maximum_bps: NOMINAL_SPEED,
         bearer_type: bearer::DIGITAL | bearer::ANALOG,
         framing_type: framing::SYNCHRONOUS | framing::ASYNCHRONOUS,
         called_number: number.to_vec(),
@@ -125,7 +125,7 @@ fn request(call_serial: u32, number: &[u8]) -> Ocrq {
 }
 
 /// Builds an OCCN with the highest speed that the peer accepts.
-fn answer_to(ocrq: &Ocrq) -> Occn {
+fn build_occn(ocrq: &Ocrq) -> Occn {
     Occn {
         tx_speed: ocrq.maximum_bps.max(ocrq.minimum_bps),
         framing_type: match ocrq.framing_type {

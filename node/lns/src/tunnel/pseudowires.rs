@@ -11,8 +11,8 @@ use holdfast_cluster::records::SessionRow;
 use holdfast_protocol::v3::{Format, Secrets};
 use holdfast_protocol::{Connection, SessionId, Settings};
 
-use super::{Birth, Tunnel, put};
-use crate::rows::ethernet::Circuit;
+use super::{RestoreParams, Tunnel, put};
+use crate::rows::ethernet::CircuitSettings;
 use crate::rows::v3::{self, CookieLength};
 use crate::{Now, rows};
 
@@ -35,7 +35,7 @@ pub(super) struct Pseudowires {
 }
 
 /// Restores the L2TPv2 or L2TPv3 control connection from a tunnel's rows.
-pub(super) fn restore(now: Now, mut settings: Settings, birth: &Birth<'_>) -> Connection {
+pub(super) fn restore(now: Now, mut settings: Settings, birth: &RestoreParams<'_>) -> Connection {
     if crate::rows::ethernet::is_static(birth.row) {
         settings.hello_interval = Duration::ZERO;
     }
@@ -94,7 +94,7 @@ impl Tunnel {
 
     /// Returns the data format that the peer must send in the call that it has requested. `circuit` is the
     /// call's Ethernet pseudowire, if any.
-    pub(super) fn format_for(&mut self, peer: SessionId, circuit: Option<&Circuit>) -> Format {
+    pub(super) fn format_for(&mut self, peer: SessionId, circuit: Option<&CircuitSettings>) -> Format {
         let cookie = circuit
             .and_then(|circuit| circuit.cookie)
             .or(self.pseudowires.cookie);
@@ -109,7 +109,7 @@ impl Tunnel {
     }
 
     /// Adds the pseudowire and updated speeds to a row that is about to be proposed.
-    pub(super) fn complete(&mut self, session: SessionId, row: &mut SessionRow) {
+    pub(super) fn complete_row(&mut self, session: SessionId, row: &mut SessionRow) {
         self.add_speeds(session, row);
         if let Some(wire) = self.connection.pseudowire(session)
             && row.check_encoding().is_ok()
@@ -122,7 +122,7 @@ impl Tunnel {
     pub(super) fn on_circuit_status(&mut self, session: SessionId) {
         if let Some(row) = self.pseudowires.rows.get(&session) {
             let mut row = SessionRow::clone(row);
-            self.complete(session, &mut row);
+            self.complete_row(session, &mut row);
             self.changes.push_back(put(row, None));
         }
     }

@@ -28,11 +28,11 @@ use super::{Command, RefusedSession, Tunnel, extensions};
 use crate::{Now, terminate_cause};
 
 /// How often the request for a new generation is repeated, because a proposal can be lost.
-const TAKE_LIFE_AGAIN: Duration = Duration::from_secs(1);
+const GENERATION_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A refused change, stored while the tunnel waits for a new generation.
 #[derive(Debug)]
-pub(super) struct Interruption {
+pub(super) struct RefusedChange {
     /// The revision of the refused change.
     revision: u64,
     refusal: Refusal,
@@ -50,10 +50,10 @@ impl Tunnel {
         if !goes_on {
             return self.commands.push_back(Command::Rebirth(refusal.to_string()));
         }
-        self.interruption = Some(Interruption {
+        self.interruption = Some(RefusedChange {
             revision,
             refusal,
-            take_life_at: now.monotonic + TAKE_LIFE_AGAIN,
+            take_life_at: now.monotonic + GENERATION_RETRY_INTERVAL,
         });
         self.commands.push_back(Command::TakeLife);
     }
@@ -69,20 +69,26 @@ impl Tunnel {
             && let Some(session) = refusal.session()
         {
             let row = sessions.iter().find(|row| row.id() == Some(session));
-            self.part_with(now, session, refusal, row);
+            self.roll_back_session(now, session, refusal, row);
         }
         for under_way in self.proposals.renew(now.monotonic) {
             Arc::make_mut(&mut under_way.change).life = life.get();
-            self.commands.push_back(extensions::repeat(under_way));
+            self.commands.push_back(extensions::resubmit(under_way));
         }
-        self.settle(now);
+        self.process_pending(now);
     }
 
     /// Discards a refused session's pending changes, then restarts the session or clears its call. `row` is
     /// its committed row.
-    fn part_with(&mut self, now: Now, session: SessionId, refusal: Refusal, row: Option<&Arc<SessionRow>>) {
+    fn roll_back_session(
+        &mut self,
+        now: Now,
+        session: SessionId,
+        refusal: Refusal,
+        row: Option<&Arc<SessionRow>>,
+    ) {
         let unknown = row.is_none();
-        let user = self.take_out(now, session, unknown);
+        let user = self.discard_pending_changes(now, session, unknown);
         if !self.sessions.contains(&session) {
             // The session has already ended.
             return;
@@ -119,7 +125,7 @@ impl Tunnel {
 
     /// Removes a session's rows and held output from all pending changes. If the table has no row for the
     /// session (`unknown`), its removal is dropped too. Returns the user name in the last removed row.
-    fn take_out(&mut self, now: Now, session: SessionId, unknown: bool) -> Vec<u8> {
+    fn discard_pending_changes(&mut self, now: Now, session: SessionId, unknown: bool) -> Vec<u8> {
         let mut user = Vec::new();
         let mut stays = |change: &SessionChange| {
             let goes = change.id() == Some(session) && (change.is_put() || unknown);
@@ -146,23 +152,23 @@ impl Tunnel {
     }
 
     /// Resubmits overdue proposals, or the pending request for a new generation.
-    pub(super) fn ask_again(&mut self, now: Now) {
+    pub(super) fn resubmit_overdue(&mut self, now: Now) {
         match &mut self.interruption {
             Some(it) if it.take_life_at <= now.monotonic => {
-                it.take_life_at = now.monotonic + TAKE_LIFE_AGAIN;
+                it.take_life_at = now.monotonic + GENERATION_RETRY_INTERVAL;
                 self.commands.push_back(Command::TakeLife);
             }
             Some(_) => {}
             None => {
                 let again = self.proposals.due(now.monotonic);
-                let again = again.map(extensions::repeat);
+                let again = again.map(extensions::resubmit);
                 self.commands.extend(again);
             }
         }
     }
 
-    /// Returns when [`Self::ask_again`] must be called next.
-    pub(super) fn asks_again_at(&self) -> Option<Duration> {
+    /// Returns when [`Self::resubmit_overdue`] must be called next.
+    pub(super) fn next_resubmit_at(&self) -> Option<Duration> {
         match &self.interruption {
             Some(it) => Some(it.take_life_at),
             None => self.proposals.poll_timeout(),
@@ -176,7 +182,7 @@ mod tests {
     use holdfast_cluster::records::TunnelState;
     use holdfast_protocol::Settings;
 
-    use super::super::{Birth, put};
+    use super::super::{RestoreParams, put};
     use super::*;
 
     const NOW: Now = Now {
@@ -212,7 +218,7 @@ mod tests {
 
     /// A tunnel that has proposed the first rows of calls, each in a change of its own.
     fn with_calls(calls: &[u16]) -> Tunnel {
-        let birth = Birth {
+        let birth = RestoreParams {
             v3: None,
             row: &row(1),
             sessions: &[],
@@ -225,7 +231,7 @@ mod tests {
         for call in calls {
             tunnel.sessions.insert(id(*call));
             tunnel.changes.push_back(put(self::call(*call), None));
-            tunnel.settle(NOW);
+            tunnel.process_pending(NOW);
         }
         drain(&mut tunnel);
         tunnel
@@ -259,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn the_others_go_on_under_a_new_life_and_a_call_without_a_row_is_cleared() {
+    fn refused_call_is_cleared_and_others_continue_in_a_new_generation() {
         let mut tunnel = with_calls(&[1, 2, 3]);
         tunnel.handle_verdict(NOW, 2, None);
         tunnel.handle_verdict(NOW, 3, refusal(2));
@@ -279,16 +285,16 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_proposed_before_the_new_life_which_is_asked_for_again() {
+    fn generation_request_is_retried_and_blocks_other_proposals() {
         let mut tunnel = with_calls(&[1]);
         tunnel.handle_verdict(NOW, 2, refusal(1));
         drain(&mut tunnel);
         tunnel.changes.push_back(put(call(2), None));
         let later = Now {
-            monotonic: NOW.monotonic + TAKE_LIFE_AGAIN,
+            monotonic: NOW.monotonic + GENERATION_RETRY_INTERVAL,
             ..NOW
         };
-        assert_eq!(tunnel.asks_again_at(), Some(later.monotonic));
+        assert_eq!(tunnel.next_resubmit_at(), Some(later.monotonic));
         tunnel.handle_timeout(later);
         let commands = drain(&mut tunnel);
         assert!(proposed(&commands).is_empty());
@@ -297,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_change_whose_repetition_was_accepted_costs_nobody_anything() {
+    fn refusal_has_no_effect_if_the_resubmitted_change_was_accepted() {
         let mut tunnel = with_calls(&[1, 2]);
         tunnel.handle_verdict(NOW, 2, refusal(1));
         drain(&mut tunnel);
@@ -319,7 +325,7 @@ mod tests {
         tunnel.handle_verdict(NOW, 2, None);
         tunnel.change_extension(set.clone());
         tunnel.change_extension(set.clone().of_session(id(1)));
-        tunnel.settle(NOW);
+        tunnel.process_pending(NOW);
         assert!(matches!(&drain(&mut tunnel)[..], [Command::ProposeExtended(_, both)] if both.len() == 2));
         assert_eq!(tunnel.extension(Some(id(1))), Some(mark));
 
@@ -338,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_deposed_is_born_again() {
+    fn tunnel_with_an_outdated_generation_restarts() {
         let mut tunnel = with_calls(&[1]);
         let deposed = Refusal::Deposed {
             life: Life::new(1),

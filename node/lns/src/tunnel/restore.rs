@@ -8,13 +8,13 @@ use holdfast_cluster::{Initiator, Life};
 use holdfast_ppp::Seed;
 use holdfast_protocol::Settings;
 
-use super::outbound::Dialling;
-use super::pending_setups::UnderWay;
+use super::outbound::OutboundState;
+use super::pending_setups::PendingSetups;
 use super::pseudowires::Pseudowires;
 use super::{ExtensionLists, Purpose, Tunnel, V3Settings, pseudowires};
 use crate::entropy::Entropy;
 use crate::proposals::Proposals;
-use crate::reason::End;
+use crate::reason::SessionEnd;
 use crate::ride_through::gap::GapDetector;
 use crate::rows::session_kind::SessionKind;
 use crate::rows::{ethernet, terminating};
@@ -22,7 +22,7 @@ use crate::{Now, rows, terminate_cause};
 
 /// The rows and parameters from which a tunnel is started or restored.
 #[derive(Debug)]
-pub struct Birth<'a> {
+pub struct RestoreParams<'a> {
     /// The committed row.
     pub row: &'a TunnelRow,
     /// The rows of the tunnel's sessions.
@@ -42,20 +42,20 @@ pub struct Birth<'a> {
 impl Tunnel {
     /// Starts a tunnel from its row. Unacknowledged messages are sent and connected sessions are started
     /// immediately.
-    pub fn born(now: Now, settings: Settings, birth: &Birth<'_>) -> Self {
+    pub fn born(now: Now, settings: Settings, birth: &RestoreParams<'_>) -> Self {
         let id = birth.row.id().expect("a row in the table has a tunnel id");
-        rows::fetch(birth.sessions.iter());
+        rows::prefetch(birth.sessions.iter());
         let mut connection = pseudowires::restore(now, settings, birth);
         connection.report_outgoing_calls();
         let (purpose, dialling) = match birth.row.initiator() {
             Initiator::Peer => (Purpose::Access, None),
             Initiator::Local if ethernet::is_static(birth.row) => {
-                (Purpose::Static, Some(Dialling::new(birth.row)))
+                (Purpose::Static, Some(OutboundState::new(birth.row)))
             }
             Initiator::Local if birth.row.is_v3() && birth.row.profile.starts_with(ethernet::PREFIX) => {
-                (Purpose::Ethernet, Some(Dialling::new(birth.row)))
+                (Purpose::Ethernet, Some(OutboundState::new(birth.row)))
             }
-            Initiator::Local => (Purpose::Switching, Some(Dialling::new(birth.row))),
+            Initiator::Local => (Purpose::Switching, Some(OutboundState::new(birth.row))),
         };
         let mut tunnel = Self {
             id,
@@ -76,7 +76,7 @@ impl Tunnel {
             after_occn: BTreeMap::new(),
             waiting: BTreeMap::new(),
             sessions: BTreeSet::new(),
-            under_way: UnderWay::default(),
+            under_way: PendingSetups::default(),
             pseudowires: Pseudowires::default(),
             resting: BTreeMap::new(),
             // An expired tombstone must send nothing, because its LAC may have restarted and forgotten the
@@ -89,7 +89,7 @@ impl Tunnel {
             removal_at: None,
             calls_refused: None,
             next_to_send: birth.row.ns as u16,
-            end: End {
+            end: SessionEnd {
                 terminate_cause: terminate_cause::LOST_CARRIER,
                 reason: Reason::default(),
             },
@@ -109,9 +109,9 @@ impl Tunnel {
             commands: VecDeque::new(),
         };
         tunnel.adopt_sessions(birth.sessions);
-        tunnel.give_up_unanswered(now);
+        tunnel.clear_unanswered_calls(now);
         tunnel.schedule_removal(now);
-        tunnel.settle(now);
+        tunnel.process_pending(now);
         tunnel
     }
 

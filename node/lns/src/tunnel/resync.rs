@@ -12,10 +12,10 @@ use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{call_result, error_code};
 use holdfast_protocol::message::Cdn;
 
-use super::{Command, Occurrence, Purpose, Tunnel, control_ns};
-use crate::reason::{self, End};
+use super::{Command, Purpose, Tunnel, TunnelCounter, control_ns};
+use crate::reason::{self, SessionEnd};
 use crate::ride_through::audit;
-use crate::ride_through::gap::DOUBT;
+use crate::ride_through::gap::DOUBT_TIMEOUT;
 use crate::{Now, terminate_cause};
 
 impl Tunnel {
@@ -28,9 +28,9 @@ impl Tunnel {
     /// has received. Call it before the datagram is handled. It acts only on the first datagrams after a
     /// restore, because a forged Nr would break the tunnel.
     pub fn catch_up(&mut self, now: Now, datagram: &[u8]) {
-        let until = *self.catch_up_until.get_or_insert(now.monotonic + DOUBT);
+        let until = *self.catch_up_until.get_or_insert(now.monotonic + DOUBT_TIMEOUT);
         if now.monotonic < until && !self.abandoned && self.connection.catch_up(datagram) > 0 {
-            self.count(Occurrence::CaughtUp);
+            self.count(TunnelCounter::CaughtUp);
         }
     }
 
@@ -42,13 +42,13 @@ impl Tunnel {
     /// Starts or restarts an audit. The audit is marked in the row, so that the next owner repeats it.
     pub fn begin_audit(&mut self, now: Now, audit: AuditDue) {
         self.mark_audit(audit);
-        self.settle(now);
+        self.process_pending(now);
     }
 
     /// Removes the audit's mark from the row.
     pub fn finish_audit(&mut self, now: Now) {
         self.change_extension(ExtensionChange::clear(AuditDue::TAG));
-        self.settle(now);
+        self.process_pending(now);
     }
 
     /// Ends a session that has not answered the audit's echoes.
@@ -59,7 +59,7 @@ impl Tunnel {
             Why::Silent,
             "no reply after the cluster had lost its quorum",
         );
-        self.settle(now);
+        self.process_pending(now);
     }
 
     /// Skips to this message if the peer's earlier messages were discarded.
@@ -115,7 +115,7 @@ impl Tunnel {
         self.forget_session(
             now,
             session,
-            End {
+            SessionEnd {
                 terminate_cause,
                 reason,
             },

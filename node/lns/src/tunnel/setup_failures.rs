@@ -9,7 +9,7 @@ use holdfast_protocol::iana::{MessageType, stop_result};
 use holdfast_protocol::message::{Cdn, Icrq};
 use holdfast_protocol::{CloseReason, SessionId};
 
-use super::{CallRefusal, Command, Occurrence, Tunnel};
+use super::{CallRefusal, Command, Tunnel, TunnelCounter};
 use crate::{Now, reason, rows};
 
 impl Tunnel {
@@ -17,7 +17,7 @@ impl Tunnel {
         let peer = icrq.assigned_session_id;
         // If the queue is full, no CDN is sent, and the LAC clears the call when its own timers expire.
         let _ = self.connection.reject_call(now.monotonic, peer, Cdn::new(result));
-        self.count(Occurrence::CallRefused(why));
+        self.count(TunnelCounter::CallRefused(why));
         let call = rows::session_from_icrq(self.id, peer, icrq, String::new(), now.table_ms);
         self.commands.push_back(Command::CallRefused(
             Box::new(call),
@@ -33,11 +33,11 @@ impl Tunnel {
 
     /// Counts an invalid message, and reports it if it requested a call. The connection has already replied.
     pub(super) fn on_fault(&mut self, fault: &Fault) {
-        self.count(Occurrence::Fault);
+        self.count(TunnelCounter::Fault);
         let Some(request @ (MessageType::Icrq | MessageType::Ocrq)) = fault.message else {
             return;
         };
-        self.count(Occurrence::CallReceived);
+        self.count(TunnelCounter::CallReceived);
         let text = format!("invalid {request}: {}", fault.kind);
         match self.is_v3() {
             true => self.report_refused_pseudowire(None, text.as_bytes()),

@@ -11,7 +11,7 @@ use holdfast_cluster::commands::session_change::Change;
 use holdfast_cluster::records::SessionRow;
 use holdfast_protocol::{SessionId, Speeds};
 
-use super::{Occurrence, Tunnel, put};
+use super::{Tunnel, TunnelCounter, put};
 use crate::access_line;
 
 /// Reads the rows of a tunnel's sessions, of which the tunnel keeps no copy.
@@ -27,7 +27,7 @@ impl Tunnel {
     }
 
     pub(super) fn on_speeds_changed(&mut self, session: SessionId, reported: Speeds) {
-        self.count(Occurrence::SpeedUpdate);
+        self.count(TunnelCounter::SpeedUpdate);
         let Some(before) = self.latest_row(session) else {
             return;
         };
@@ -39,7 +39,7 @@ impl Tunnel {
             }
         }
         let mut row = before.clone();
-        self.complete(session, &mut row);
+        self.complete_row(session, &mut row);
         if row != before {
             self.changes.push_back(put(row, None));
         }

@@ -26,8 +26,8 @@ fn row(state: TunnelState) -> TunnelRow {
     }
 }
 
-fn born(row: &TunnelRow) -> Tunnel {
-    let birth = Birth {
+fn restore_tunnel(row: &TunnelRow) -> Tunnel {
+    let birth = RestoreParams {
         v3: None,
         row,
         sessions: &[],
@@ -50,13 +50,13 @@ fn session(id: u16) -> SessionId {
 }
 
 #[test]
-fn what_waits_for_a_change_in_parts_waits_for_the_last_part() {
-    let mut tunnel = born(&row(TunnelState::Established));
+fn split_change_holds_its_output_until_the_last_part_is_accepted() {
+    let mut tunnel = restore_tunnel(&row(TunnelState::Established));
     for _ in 0..=SESSION_CHANGES_MAX {
         tunnel.changes.push_back(PutSession::default().into());
     }
     tunnel.held.push(Command::StopSession(session(5)));
-    tunnel.settle(NOW);
+    tunnel.process_pending(NOW);
     let sizes: Vec<_> = drain(&mut tunnel)
         .into_iter()
         .filter_map(|command| match command {
@@ -73,7 +73,7 @@ fn what_waits_for_a_change_in_parts_waits_for_the_last_part() {
 }
 
 #[test]
-fn a_tombstone_whose_time_is_over_says_nothing() {
+fn expired_tombstone_sends_nothing() {
     let mut over = row(TunnelState::Closed);
     over.deadline_ms = NOW.table_ms;
     over.ns = 2;
@@ -81,7 +81,7 @@ fn a_tombstone_whose_time_is_over_says_nothing() {
         ns: 1,
         octets: vec![0; 12],
     });
-    let birth = Birth {
+    let birth = RestoreParams {
         v3: None,
         row: &over,
         sessions: &[],
@@ -97,14 +97,14 @@ fn a_tombstone_whose_time_is_over_says_nothing() {
 }
 
 #[test]
-fn an_id_that_rests_in_the_table_is_not_drawn() {
-    let mut tunnel = born(&row(TunnelState::Established));
+fn session_id_in_hold_down_is_not_allocated() {
+    let mut tunnel = restore_tunnel(&row(TunnelState::Established));
     let all_but_one = (2..=u16::MAX).map(|id| (session(id), NOW.table_ms));
     tunnel.rest_ids(NOW, &all_but_one.collect::<Vec<_>>());
     let drawn: Vec<_> = (0..100).filter_map(|_| tunnel.draw_session_id()).collect();
     assert!(drawn.iter().all(|id| *id == session(1)));
     let later = Now {
-        monotonic: NOW.monotonic + SESSION_ID_REST,
+        monotonic: NOW.monotonic + SESSION_ID_HOLD_DOWN,
         ..NOW
     };
     tunnel.handle_timeout(later);
@@ -112,16 +112,16 @@ fn an_id_that_rests_in_the_table_is_not_drawn() {
 }
 
 #[test]
-fn v_49_a_static_tunnel_neither_takes_nor_sends_control_messages() {
+fn v_49_static_tunnel_neither_accepts_nor_sends_control_messages() {
     let peer = std::net::SocketAddr::from(([192, 0, 2, 7], 1701));
     let id = TunnelId::new(7).expect("not zero");
-    let mut tunnel = born(&ethernet::static_tunnel(NOW, id, "wire", (None, peer)));
+    let mut tunnel = restore_tunnel(&ethernet::static_tunnel(NOW, id, "wire", (None, peer)));
     let hello = [0xc8, 3, 0, 20, 0, 7, 0, 0, 0, 0, 0, 0, 0x80, 8, 0, 0, 0, 0, 0, 6];
     tunnel.handle_input_from(NOW, peer, &hello);
     tunnel.probe(NOW);
     assert!(matches!(
         drain(&mut tunnel)[..],
-        [Command::Count(Occurrence::ControlDropped)]
+        [Command::Count(TunnelCounter::ControlDropped)]
     ));
     tunnel.close(NOW, ResultCode::new(1), terminate_cause::ADMIN_RESET);
     tunnel.handle_verdict(NOW, 1, None);
@@ -148,7 +148,7 @@ fn deliver(tunnel: &mut Tunnel, [ns, nr]: [u8; 2], avps: &[(u8, &[u8])]) -> Vec<
 const STOP_CCN: [(u8, &[u8]); 3] = [(0, &[0, 4]), (9, &[0, 9]), (1, b"\0\x02\0\0no licence")];
 
 #[test]
-fn ppp_starts_when_the_occn_leaves() {
+fn ppp_starts_when_the_occn_is_sent() {
     #[derive(Debug)]
     struct AnyNumber;
     impl NumberPolicy for AnyNumber {
@@ -156,7 +156,7 @@ fn ppp_starts_when_the_occn_leaves() {
             None
         }
     }
-    let mut tunnel = born(&row(TunnelState::Established));
+    let mut tunnel = restore_tunnel(&row(TunnelState::Established));
     tunnel.set_number_policy(Box::new(AnyNumber));
     let mut ocrq: Vec<(u8, &[u8])> = vec![(0, &[0, 7]), (14, &[0, 5]), (21, b"1")];
     ocrq.extend((15..=19).map(|attribute| (attribute, &[0, 0, 0, 1][..])));
@@ -183,7 +183,7 @@ fn an_invalid_request_and_a_refused_sccrp_are_reported() {
             "tunnel setup failed: result 2: no licence",
         ),
     ] {
-        let commands = deliver(&mut born(&row(state)), [1, 1], avps);
+        let commands = deliver(&mut restore_tunnel(&row(state)), [1, 1], avps);
         let reported = commands.iter().find_map(|command| match command {
             Command::CallRefused(_, reason) | Command::TunnelRefused(reason) => Some(&reason.detail[..]),
             _ => None,
@@ -194,9 +194,9 @@ fn an_invalid_request_and_a_refused_sccrp_are_reported() {
 
 #[test]
 fn a_rejected_login_keeps_its_reason_if_the_peer_closes_the_tunnel() {
-    let mut tunnel = born(&row(TunnelState::Established));
+    let mut tunnel = restore_tunnel(&row(TunnelState::Established));
     tunnel.sessions.extend([session(5), session(6)]);
-    let reason = Some(reason::of_user(reason::of(Why::WrongPassword, ""), b"ada"));
+    let reason = Some(reason::with_user(reason::of(Why::WrongPassword, ""), b"ada"));
     tunnel.handle_request(NOW, session(5), SessionRequest::Refused(reason.clone()));
     let removal = RemoveSession {
         session_id: 5,

@@ -7,13 +7,13 @@ use holdfast_telemetry::logging::Escaped;
 use nix::unistd::{Uid, User};
 use tokio::net::UnixStream;
 
-use super::ClusterOrder;
+use super::ClusterOperation;
 use super::types::Request;
 
 const LOG_TARGET: &str = "holdfast::api::audit";
 
 /// The value of `/proc/PID/loginuid` for a process outside any login session.
-const NOBODY: u32 = u32::MAX;
+const UNSET_LOGIN_UID: u32 = u32::MAX;
 
 /// The user and process at the other end of a control socket connection.
 #[derive(Clone, Copy, Debug)]
@@ -36,7 +36,7 @@ impl Operator {
     fn name(self) -> String {
         let logged_in = self.process.and_then(|pid| {
             let uid = fs::read_to_string(format!("/proc/{pid}/loginuid")).ok()?;
-            uid.trim().parse().ok().filter(|uid| *uid != NOBODY)
+            uid.trim().parse().ok().filter(|uid| *uid != UNSET_LOGIN_UID)
         });
         let uid = logged_in.unwrap_or(self.uid);
         match User::from_uid(Uid::from_raw(uid)) {
@@ -47,7 +47,7 @@ impl Operator {
 }
 
 /// Logs a request that concerns a subscriber or changes something.
-pub fn note(operator: Option<Operator>, request: &Request) {
+pub fn log_request(operator: Option<Operator>, request: &Request) {
     let (what, who) = match request {
         Request::Why { who, all: false } => {
             ("asked why a subscriber is offline or has problems", who.clone())
@@ -58,11 +58,11 @@ pub fn note(operator: Option<Operator>, request: &Request) {
             format!("{address} at {at_unix_s}"),
         ),
         Request::Series {
-            of: super::Subject::Session(id),
+            of: super::SeriesSubject::Session(id),
             ..
         } => ("looked at the graph of a line", id.to_string()),
         Request::Series {
-            of: super::Subject::Line { user, .. },
+            of: super::SeriesSubject::Line { user, .. },
             ..
         } => ("looked at the graph of a line", user.clone()),
         Request::Find { who } => ("searched for sessions", who.clone()),
@@ -81,7 +81,9 @@ pub fn note(operator: Option<Operator>, request: &Request) {
         Request::Cluster { order }
             if !matches!(
                 order,
-                ClusterOrder::Show | ClusterOrder::TakeTurn { .. } | ClusterOrder::Promote { force: false }
+                ClusterOperation::Show
+                    | ClusterOperation::TakeTurn { .. }
+                    | ClusterOperation::Promote { force: false }
             ) =>
         {
             ("changed the cluster", serde_json::json!(order).to_string())

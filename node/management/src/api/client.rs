@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::types::{ApiError, Envelope, Reply, Request, VERSION};
 
 /// A node that does not respond for this long is considered hung.
-const PATIENCE: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A connection to a node.
 #[derive(Debug)]
@@ -66,8 +66,8 @@ impl Client {
             },
         })?;
         let timeout = |stream: &UnixStream| {
-            stream.set_read_timeout(Some(PATIENCE))?;
-            stream.set_write_timeout(Some(PATIENCE))
+            stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
+            stream.set_write_timeout(Some(RESPONSE_TIMEOUT))
         };
         timeout(&stream).map_err(|source| ClientError::Io {
             path: path.to_owned(),
@@ -114,36 +114,36 @@ impl Client {
             version: VERSION,
             request,
         })
-        .map_err(|error| self.protocol(error.to_string()))?;
+        .map_err(|error| self.protocol_error(error.to_string()))?;
         line.push(b'\n');
         match self.reader.get_mut().write_all(&line) {
             // A node that refuses the connection writes the reason and closes. The reason can still be read.
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-            result => result.map_err(|source| self.io(source)),
+            result => result.map_err(|source| self.io_error(source)),
         }
     }
 
     fn receive(&mut self) -> Result<Reply, ClientError> {
         let mut line = Vec::new();
         match self.reader.read_until(b'\n', &mut line) {
-            Ok(0) => Err(self.io(io::ErrorKind::UnexpectedEof.into())),
-            Ok(_) => serde_json::from_slice(&line).map_err(|error| self.protocol(error.to_string())),
+            Ok(0) => Err(self.io_error(io::ErrorKind::UnexpectedEof.into())),
+            Ok(_) => serde_json::from_slice(&line).map_err(|error| self.protocol_error(error.to_string())),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                let text = format!("the node has not responded for {} s", PATIENCE.as_secs());
-                Err(self.io(io::Error::new(io::ErrorKind::TimedOut, text)))
+                let text = format!("the node has not responded for {} s", RESPONSE_TIMEOUT.as_secs());
+                Err(self.io_error(io::Error::new(io::ErrorKind::TimedOut, text)))
             }
-            Err(source) => Err(self.io(source)),
+            Err(source) => Err(self.io_error(source)),
         }
     }
 
-    fn io(&self, source: io::Error) -> ClientError {
+    fn io_error(&self, source: io::Error) -> ClientError {
         ClientError::Io {
             path: self.path.clone(),
             source,
         }
     }
 
-    fn protocol(&self, text: String) -> ClientError {
+    fn protocol_error(&self, text: String) -> ClientError {
         ClientError::Protocol {
             path: self.path.clone(),
             text,

@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 /// command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum ClusterOrder {
+pub enum ClusterOperation {
     /// Only report the status.
     Show,
     /// Move all tunnel groups of a node to the other nodes.
@@ -111,7 +111,8 @@ pub struct NodeStatus {
     pub id: NodeId,
     /// Address at which the other members reach this member.
     pub address: String,
-    /// `alive`, `silent` if the member does not answer the responding node, or `frozen` if its session table has failed.
+    /// `alive`, `silent` if the member does not answer the responding node, or `frozen` if its session table
+    /// has failed.
     pub state: String,
     /// Why the member is frozen; null if it is not.
     pub table_failure: Option<super::TableFailure>,

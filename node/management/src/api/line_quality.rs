@@ -8,7 +8,7 @@ use super::Target;
 /// The line or LAC whose time series is requested.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Subject {
+pub enum SeriesSubject {
     /// The line of a current session.
     Session(Target),
     /// A `[[lac]]` by its name, or a connected LAC by its host name or address.

@@ -126,7 +126,7 @@ impl Listener {
     }
 
     /// Returns a non-blocking duplicate of the socket.
-    pub(super) fn handle(&self) -> io::Result<UnixListener> {
+    pub(super) fn try_clone_socket(&self) -> io::Result<UnixListener> {
         self.socket.try_clone()
     }
 }
@@ -176,13 +176,13 @@ fn remove_stale(path: &Path) -> Result<(), BindError> {
 mod tests {
     use super::*;
 
-    fn folder() -> tempfile::TempDir {
+    fn temp_dir() -> tempfile::TempDir {
         tempfile::tempdir().expect("a temporary folder")
     }
 
     #[test]
-    fn has_the_mode_and_goes_when_dropped() {
-        let folder = folder();
+    fn socket_has_the_given_mode_and_is_removed_on_drop() {
+        let folder = temp_dir();
         let path = folder.path().join("run/h.sock");
         for mode in [0o600, 0o660] {
             let listener = Listener::bind(&path, mode).expect("bound");
@@ -193,8 +193,8 @@ mod tests {
     }
 
     #[test]
-    fn a_group_gets_the_socket_with_its_folder() {
-        let folder = folder();
+    fn group_change_applies_to_the_socket_and_its_directory() {
+        let folder = temp_dir();
         let path = folder.path().join("run/h.sock");
         let listener = Listener::bind(&path, 0o660).expect("bound");
         let own = nix::unistd::getegid();
@@ -221,8 +221,8 @@ mod tests {
     }
 
     #[test]
-    fn a_stale_socket_is_replaced_and_a_living_one_is_not() {
-        let folder = folder();
+    fn stale_socket_is_replaced_but_an_active_one_is_not() {
+        let folder = temp_dir();
         let path = folder.path().join("h.sock");
         drop(UnixListener::bind(&path).expect("bound"));
         assert!(path.exists(), "a killed daemon leaves its socket");
@@ -233,8 +233,8 @@ mod tests {
     }
 
     #[test]
-    fn another_file_is_left_alone() {
-        let folder = folder();
+    fn regular_file_at_the_socket_path_is_not_deleted() {
+        let folder = temp_dir();
         let path = folder.path().join("h.sock");
         fs::write(&path, "precious").unwrap();
         let error = Listener::bind(&path, 0o600).expect_err("not a socket");
@@ -243,8 +243,8 @@ mod tests {
     }
 
     #[test]
-    fn a_successor_s_socket_survives_us() {
-        let folder = folder();
+    fn drop_does_not_remove_the_socket_of_a_newer_listener() {
+        let folder = temp_dir();
         let path = folder.path().join("h.sock");
         let old = Listener::bind(&path, 0o600).expect("bound");
         fs::remove_file(&path).unwrap();

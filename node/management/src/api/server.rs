@@ -18,7 +18,7 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
 
-use super::cluster::{ClusterOrder, ClusterStatus};
+use super::cluster::{ClusterOperation, ClusterStatus};
 use super::pseudowire::EthernetInfo;
 use super::site::SiteInfo;
 use super::types::{
@@ -26,7 +26,7 @@ use super::types::{
     Target, TunnelInfo, VERSION,
 };
 use super::why::{TraceLine, WhyReport};
-use super::{HolderReport, LacInfo, Listener, SeriesReport, Subject, audit};
+use super::{HolderReport, LacInfo, Listener, SeriesReport, SeriesSubject, audit};
 
 const LOG_TARGET: &str = "holdfast::api::server";
 
@@ -35,16 +35,16 @@ pub const MAX_CONNECTIONS: usize = 32;
 /// Maximum length of a request line, in bytes.
 pub const MAX_REQUEST: u64 = 16 * 1024;
 /// Number of items fetched from the backend at a time.
-pub const PAGE: usize = 512;
+pub const ITEMS_PER_PAGE: usize = 512;
 /// A client that sends or reads nothing for this long is disconnected.
-const PATIENCE: Duration = Duration::from_secs(30);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
 /// An idle trace sends an empty line at this interval.
-const SIGN_OF_LIFE: Duration = Duration::from_secs(5);
+const TRACE_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum number of lines in one trace.
 const TRACE_LINES_MAX: u64 = 100_000;
 /// The idle timeout after a shutdown request. The client keeps its connection open until the process exits,
 /// and disconnecting 100,000 sessions takes a while.
-const PATIENCE_AT_THE_END: Duration = Duration::from_secs(3600);
+const SHUTDOWN_CLIENT_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// The node's handlers for control socket requests. They run on the API's own runtime, so a slow handler
 /// delays only its own connection.
@@ -89,7 +89,7 @@ pub trait Backend: Send + Sync + 'static {
     /// Returns the measurements of a line or LAC for the last `seconds`.
     fn series(
         &self,
-        of: Subject,
+        of: SeriesSubject,
         seconds: u64,
     ) -> impl Future<Output = Result<SeriesReport, ApiError>> + Send;
 
@@ -119,7 +119,10 @@ pub trait Backend: Send + Sync + 'static {
     fn reload(&self) -> impl Future<Output = Result<ReloadReport, ApiError>> + Send;
 
     /// Runs a cluster command, and returns the resulting cluster status.
-    fn cluster(&self, order: ClusterOrder) -> impl Future<Output = Result<ClusterStatus, ApiError>> + Send;
+    fn cluster(
+        &self,
+        order: ClusterOperation,
+    ) -> impl Future<Output = Result<ClusterStatus, ApiError>> + Send;
 
     /// Removes a network from the list of shared networks on all members.
     fn clear_shared_network(
@@ -153,7 +156,7 @@ pub async fn serve<B: Backend>(
     backend: Arc<B>,
     metrics: Arc<Metrics>,
 ) -> io::Result<()> {
-    let socket = UnixListener::from_std(listener.handle()?)?;
+    let socket = UnixListener::from_std(listener.try_clone_socket()?)?;
     let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     metrics.set_limit(Limit::ApiConnections, MAX_CONNECTIONS as u64);
     loop {
@@ -168,7 +171,7 @@ pub async fn serve<B: Backend>(
         };
         let Ok(place) = Arc::clone(&places).try_acquire_owned() else {
             metrics.hit(Limit::ApiConnections);
-            tokio::spawn(refuse(stream));
+            tokio::spawn(refuse_connection(stream));
             continue;
         };
         metrics.set_current(
@@ -178,7 +181,7 @@ pub async fn serve<B: Backend>(
         let (backend, metrics, places) = (Arc::clone(&backend), Arc::clone(&metrics), Arc::clone(&places));
         tokio::spawn(async move {
             // Clients often disconnect early, for example with `| head`.
-            if let Err(error) = converse(stream, &*backend).await {
+            if let Err(error) = handle_connection(stream, &*backend).await {
                 tracing::debug!(target: LOG_TARGET, %error, "a connection on the control socket ended early");
             }
             drop(place);
@@ -190,12 +193,12 @@ pub async fn serve<B: Backend>(
     }
 }
 
-async fn refuse(stream: UnixStream) {
+async fn refuse_connection(stream: UnixStream) {
     let (_, writer) = stream.into_split();
     let message = format!(
         "too many clients: {MAX_CONNECTIONS} connections are open on the control socket; try again later"
     );
-    let mut writer = Writer::new(writer);
+    let mut writer = ReplyWriter::new(writer);
     // Ignore errors, because the client may already have disconnected.
     let _ = writer
         .send(&Reply::Error(ApiError::new(ErrorCode::Unavailable, message)))
@@ -203,13 +206,13 @@ async fn refuse(stream: UnixStream) {
     let _ = writer.flush().await;
 }
 
-async fn converse<B: Backend>(stream: UnixStream, backend: &B) -> io::Result<()> {
+async fn handle_connection<B: Backend>(stream: UnixStream, backend: &B) -> io::Result<()> {
     let operator = audit::Operator::of(&stream);
     let (reader, writer) = stream.into_split();
     let mut reader = BufReader::new(reader);
-    let mut writer = Writer::new(writer);
+    let mut writer = ReplyWriter::new(writer);
     let mut line = Vec::new();
-    let mut patience = PATIENCE;
+    let mut patience = CLIENT_TIMEOUT;
     loop {
         line.clear();
         let mut limited = (&mut reader).take(MAX_REQUEST);
@@ -217,13 +220,13 @@ async fn converse<B: Backend>(stream: UnixStream, backend: &B) -> io::Result<()>
             return Ok(());
         }
         let oversized = line.len() as u64 == MAX_REQUEST && !line.ends_with(b"\n");
-        let outcome = match parse(&line, oversized) {
+        let outcome = match parse_request(&line, oversized) {
             Ok(request) => {
-                audit::note(operator, &request);
+                audit::log_request(operator, &request);
                 if matches!(request, Request::Shutdown { .. }) {
-                    patience = PATIENCE_AT_THE_END;
+                    patience = SHUTDOWN_CLIENT_TIMEOUT;
                 }
-                answer(request, backend, &mut writer).await?
+                handle_request(request, backend, &mut writer).await?
             }
             Err(error) => Err(error),
         };
@@ -239,7 +242,7 @@ async fn converse<B: Backend>(stream: UnixStream, backend: &B) -> io::Result<()>
     }
 }
 
-fn parse(line: &[u8], oversized: bool) -> Result<Request, ApiError> {
+fn parse_request(line: &[u8], oversized: bool) -> Result<Request, ApiError> {
     let bad = |message: String| ApiError::new(ErrorCode::BadRequest, message);
     if oversized {
         return Err(bad(format!("a request can be at most {MAX_REQUEST} bytes long")));
@@ -266,7 +269,7 @@ fn parse(line: &[u8], oversized: bool) -> Result<Request, ApiError> {
 async fn stream_all<T>(
     items: Result<Vec<T>, ApiError>,
     reply: fn(Box<T>) -> Reply,
-    writer: &mut Writer,
+    writer: &mut ReplyWriter,
 ) -> io::Result<Result<u64, ApiError>> {
     let items = match items {
         Ok(items) => items,
@@ -280,10 +283,10 @@ async fn stream_all<T>(
 }
 
 /// Sends all replies to a request except the final `End` or `Error`, and returns their number.
-async fn answer<B: Backend>(
+async fn handle_request<B: Backend>(
     request: Request,
     backend: &B,
-    writer: &mut Writer,
+    writer: &mut ReplyWriter,
 ) -> io::Result<Result<u64, ApiError>> {
     let reply = match request {
         Request::Status { counters } => backend
@@ -291,7 +294,7 @@ async fn answer<B: Backend>(
             .await
             .map(|report| Reply::Status(Box::new(report))),
         Request::Tunnels => {
-            let page = |after| backend.tunnels(after, PAGE);
+            let page = |after| backend.tunnels(after, ITEMS_PER_PAGE);
             return stream_pages(page, |info| Reply::Tunnel(Box::new(info)), writer).await;
         }
         Request::Sites => return stream_all(backend.sites().await, Reply::Site, writer).await,
@@ -299,7 +302,7 @@ async fn answer<B: Backend>(
             return stream_all(backend.pseudowires().await, Reply::Pseudowire, writer).await;
         }
         Request::Sessions { user } => {
-            let page = |after| backend.sessions(user.as_deref(), after, PAGE);
+            let page = |after| backend.sessions(user.as_deref(), after, ITEMS_PER_PAGE);
             return stream_pages(page, |info| Reply::Session(Box::new(info)), writer).await;
         }
         Request::Find { who } => return stream_all(backend.find(&who).await, Reply::Session, writer).await,
@@ -323,7 +326,7 @@ async fn answer<B: Backend>(
         } => {
             let time = Duration::from_secs(seconds);
             return match backend.trace(&who, time, !packets.is_empty()).await {
-                Ok(lines) => writer.stream(lines).await.map(Ok),
+                Ok(lines) => writer.stream_trace(lines).await.map(Ok),
                 Err(error) => Ok(Err(error)),
             };
         }
@@ -361,7 +364,7 @@ async fn answer<B: Backend>(
 async fn stream_pages<T, F>(
     mut page: impl FnMut(Option<Target>) -> F,
     reply: impl Fn(T) -> Reply,
-    writer: &mut Writer,
+    writer: &mut ReplyWriter,
 ) -> io::Result<Result<u64, ApiError>>
 where
     F: Future<Output = Result<Page<T>, ApiError>> + Send,
@@ -384,13 +387,13 @@ where
     }
 }
 
-/// Writes replies as JSON lines. Each write must finish within [`PATIENCE`].
-struct Writer {
+/// Writes replies as JSON lines. Each write must finish within [`CLIENT_TIMEOUT`].
+struct ReplyWriter {
     inner: BufWriter<OwnedWriteHalf>,
     line: Vec<u8>,
 }
 
-impl Writer {
+impl ReplyWriter {
     fn new(inner: OwnedWriteHalf) -> Self {
         Self {
             inner: BufWriter::with_capacity(64 * 1024, inner),
@@ -402,14 +405,14 @@ impl Writer {
         self.line.clear();
         serde_json::to_writer(&mut self.line, reply)?;
         self.line.push(b'\n');
-        timeout(PATIENCE, self.inner.write_all(&self.line)).await?
+        timeout(CLIENT_TIMEOUT, self.inner.write_all(&self.line)).await?
     }
 
     /// Sends trace lines as they arrive. While the trace is idle, sends keepalives to detect a disconnected
     /// client.
-    async fn stream(&mut self, mut lines: mpsc::Receiver<TraceLine>) -> io::Result<u64> {
+    async fn stream_trace(&mut self, mut lines: mpsc::Receiver<TraceLine>) -> io::Result<u64> {
         for count in 0.. {
-            let line = match timeout(SIGN_OF_LIFE, lines.recv()).await {
+            let line = match timeout(TRACE_KEEPALIVE_INTERVAL, lines.recv()).await {
                 Ok(Some(line)) if count < TRACE_LINES_MAX => line,
                 Ok(_) => return Ok(count),
                 Err(_) => TraceLine::default(),
@@ -421,6 +424,6 @@ impl Writer {
     }
 
     async fn flush(&mut self) -> io::Result<()> {
-        timeout(PATIENCE, self.inner.flush()).await?
+        timeout(CLIENT_TIMEOUT, self.inner.flush()).await?
     }
 }

@@ -150,7 +150,8 @@ pub struct SessionInfo {
     /// Present and true if the session's policy has `rate_mode = "police"`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub policed: bool,
-    /// Present if the upstream rate limit follows the line. `rate_up_bits_per_second` is then the result for full-size packets.
+    /// Present if the upstream rate limit follows the line. `rate_up_bits_per_second` is then the result for
+    /// full-size packets.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub line_limit_up: Option<LineLimit>,
     /// Present if the downstream rate limit follows the line. `rate_down_bits_per_second` is then the result
@@ -217,7 +218,8 @@ pub struct SessionInfo {
     pub diagnosis: Option<Diagnosis>,
 }
 
-/// The kind of a [`SessionInfo`], whose JSON form only implies it. The daemon decodes rows into `lns::kind::SessionKind` instead.
+/// The kind of a [`SessionInfo`], whose JSON form only implies it. The daemon decodes rows into
+/// `lns::kind::SessionKind` instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReportedKind {
     /// A subscriber whose PPP session terminates on this LNS.

@@ -18,7 +18,7 @@ use super::*;
 const SESSIONS: u32 = 100_000;
 const PER_TUNNEL: u32 = 1000;
 
-struct Fake;
+struct FakeBackend;
 
 fn ids(index: u32) -> SessionIds {
     let tunnel = TunnelId::new((256 + index / PER_TUNNEL) as u16).expect("not zero");
@@ -36,7 +36,7 @@ fn index_after(after: Option<Target>) -> u32 {
     }
 }
 
-impl Backend for Fake {
+impl Backend for FakeBackend {
     async fn status(&self, counters: bool) -> Result<StatusReport, ApiError> {
         let counters = if counters {
             Metrics::default().counters()
@@ -58,7 +58,7 @@ impl Backend for Fake {
         Ok(Default::default())
     }
 
-    async fn series(&self, _: super::Subject, _: u64) -> Result<super::SeriesReport, ApiError> {
+    async fn series(&self, _: super::SeriesSubject, _: u64) -> Result<super::SeriesReport, ApiError> {
         Ok(Default::default())
     }
 
@@ -139,7 +139,7 @@ impl Backend for Fake {
         })
     }
 
-    async fn cluster(&self, _: ClusterOrder) -> Result<ClusterStatus, ApiError> {
+    async fn cluster(&self, _: ClusterOperation) -> Result<ClusterStatus, ApiError> {
         Err(ApiError::new(ErrorCode::NotFound, "alone"))
     }
 
@@ -170,7 +170,7 @@ impl Server {
             .expect("a runtime");
         let metrics = Arc::new(Metrics::default());
         let counted = Arc::clone(&metrics);
-        runtime.spawn(async move { serve(&listener, Arc::new(Fake), counted).await });
+        runtime.spawn(async move { serve(&listener, Arc::new(FakeBackend), counted).await });
         Self {
             folder,
             metrics,
@@ -209,7 +209,7 @@ fn replies(client: &mut Client, request: Request) -> Result<Vec<Reply>, ClientEr
 }
 
 /// Sends raw bytes, and reads until the server closes the connection.
-fn raw(server: &Server, octets: &[u8]) -> String {
+fn send_raw(server: &Server, octets: &[u8]) -> String {
     let mut stream = UnixStream::connect(server.path()).expect("connected");
     stream
         .set_read_timeout(Some(Duration::from_secs(10)))
@@ -253,7 +253,7 @@ fn one_connection_carries_several_requests() {
 }
 
 #[test]
-fn a_hundred_thousand_sessions() {
+fn listing_100_000_sessions_returns_each_once_in_order() {
     let server = Server::start();
     let all = replies(&mut server.client(), Request::Sessions { user: None }).expect("answered");
     assert_eq!(all.len(), SESSIONS as usize);
@@ -276,7 +276,7 @@ fn a_hundred_thousand_sessions() {
 }
 
 #[test]
-fn a_client_that_leaves_early_harms_nobody() {
+fn early_client_disconnect_does_not_affect_the_server() {
     let server = Server::start();
     let mut stream = UnixStream::connect(server.path()).expect("connected");
     stream
@@ -289,7 +289,7 @@ fn a_client_that_leaves_early_harms_nobody() {
 }
 
 #[test]
-fn bad_requests_are_answered() {
+fn invalid_requests_get_an_error_reply() {
     let server = Server::start();
     let cases: [(&[u8], &str); 5] = [
         (b"hello\n", "invalid request"),
@@ -305,14 +305,14 @@ fn bad_requests_are_answered() {
         (b"\xff\xfe\n", "invalid request"),
     ];
     for (request, expected) in cases {
-        let answer = raw(&server, request);
+        let answer = send_raw(&server, request);
         assert!(
             answer.contains("bad_request") && answer.contains(expected),
             "{answer}"
         );
     }
     let endless = vec![b'x'; 4 * MAX_REQUEST as usize];
-    let answer = raw(&server, &endless);
+    let answer = send_raw(&server, &endless);
     assert!(
         answer.is_empty() || answer.contains("at most 16384 bytes"),
         "{answer}"
@@ -321,7 +321,7 @@ fn bad_requests_are_answered() {
 }
 
 #[test]
-fn too_many_connections_are_told_so() {
+fn connection_over_the_limit_gets_an_error() {
     let server = Server::start();
     let mut open: Vec<Client> = (0..MAX_CONNECTIONS).map(|_| server.client()).collect();
     for client in &mut open {
@@ -333,7 +333,7 @@ fn too_many_connections_are_told_so() {
 }
 
 #[test]
-fn shutdown_is_over_when_the_connection_closes() {
+fn client_detects_shutdown_when_the_connection_closes() {
     let mut server = Server::start();
     let mut client = server.client();
     let answer = replies(&mut client, Request::Shutdown { disconnect: true }).expect("answered");
@@ -349,7 +349,7 @@ fn shutdown_is_over_when_the_connection_closes() {
 }
 
 #[test]
-fn nobody_answers() {
+fn missing_or_stale_socket_reports_that_no_daemon_runs() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let path = folder.path().join("h.sock");
     let error = Client::connect(&path).expect_err("no socket");

@@ -13,8 +13,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use utoipa::ToSchema;
 
 use super::address_history::HolderReport;
-use super::cluster::{ClusterOrder, ClusterStatus};
-use super::line_quality::{LacInfo, SeriesReport, Subject};
+use super::cluster::{ClusterOperation, ClusterStatus};
+use super::line_quality::{LacInfo, SeriesReport, SeriesSubject};
 use super::pseudowire::EthernetInfo;
 pub use super::sessions::{LineLimit, PseudowireInfo, ReportedKind, SessionInfo, TunnelInfo, TunnelIpsec};
 use super::site::SiteInfo;
@@ -81,7 +81,7 @@ pub enum Request {
     /// Gets the measurements of a line or a LAC over time. Answered by [`Reply::Series`].
     Series {
         /// The line or LAC.
-        of: Subject,
+        of: SeriesSubject,
         /// How far back the series goes, in seconds. Bins are hourly if 100-second bins are not kept that long.
         seconds: u64,
     },
@@ -118,7 +118,7 @@ pub enum Request {
     /// Runs a cluster command. Answered by [`Reply::Cluster`].
     Cluster {
         /// The command to run before the cluster status is reported.
-        order: ClusterOrder,
+        order: ClusterOperation,
     },
     /// Finalizes an upgrade, also on a standalone node. Answered by [`Reply::Finalized`].
     Finalize,
@@ -357,7 +357,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_both_ways() {
+    fn requests_round_trip_through_json() {
         let target: Target = "4711/23".parse().unwrap();
         let cases = [
             (
@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn replies_both_ways() {
+    fn replies_round_trip_through_json() {
         let replies = [
             Reply::Status(Box::default()),
             Reply::Tunnel(Box::default()),
@@ -415,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn targets() {
+    fn target_parses_tunnel_and_session_ids_and_rejects_other_text() {
         let text = |text: &str| text.parse::<Target>().map(|target| target.to_string());
         assert_eq!(text("4711").as_deref(), Ok("4711"));
         assert_eq!(text("4711/23").as_deref(), Ok("4711/23"));

@@ -34,7 +34,8 @@ pub struct WhyReport {
     pub elsewhere: Vec<SessionInfo>,
     /// Matching calls that have ended, newest first; at most 20, except in an export.
     pub past: Vec<PastCall>,
-    /// Number of further ended calls that match but are not listed in `past`. A lower bound if `subscribers_more` is true.
+    /// Number of further ended calls that match but are not listed in `past`. A lower bound if
+    /// `subscribers_more` is true.
     pub past_more: u64,
     /// Number of lines on the latest call's LAC that disconnected for the same reason within a minute of that call,
     /// including its own line.

@@ -8,15 +8,15 @@ use holdfast_telemetry::names;
 
 /// The prefix of the detail text of [`Why::RadiusSilent`] if replies arrived but failed verification. A new
 /// reason code in the session table would break older nodes, so the detail distinguishes this case.
-const DISCARDED: &[u8] = b"the answers of RADIUS server ";
+const RADIUS_DISCARDED_PREFIX: &[u8] = b"the answers of RADIUS server ";
 /// The suffix of the detail text if the discarded RADIUS replies had no Message-Authenticator.
-const UNSIGNED: &[u8] = b"(no Message-Authenticator)";
+const RADIUS_UNSIGNED_SUFFIX: &[u8] = b"(no Message-Authenticator)";
 /// The prefix of the detail text of [`Why::NoCommonMethod`] if the call ended because of MPPE.
-const MPPE: &[u8] = b"MPPE ";
+const MPPE_PREFIX: &[u8] = b"MPPE ";
 
 /// The probable location of the fault that ended a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Side {
+pub enum FaultLocation {
     /// Nothing is wrong.
     Nowhere,
     /// The subscriber's router, or its settings.
@@ -35,7 +35,7 @@ pub enum Side {
     FarEnd,
 }
 
-impl Side {
+impl FaultLocation {
     /// Returns the human-readable description.
     pub const fn text(self) -> &'static str {
         match self {
@@ -67,17 +67,17 @@ impl Side {
 
 /// The description, fault location and remedy of a disconnect reason.
 #[derive(Clone, Copy, Debug)]
-pub struct Words {
+pub struct ReasonDescription {
     /// The cause of the disconnect. A detail text may be appended after a colon.
     pub cause: &'static str,
-    pub side: Side,
+    pub side: FaultLocation,
     /// The suggested action, or empty if none is needed.
     pub remedy: &'static str,
 }
 
 /// Returns the general description of a disconnect reason, without regard to its detail text.
-pub const fn words(why: Why) -> Words {
-    use Side::{Account, Carrier, FarEnd, Line, NextLns, Nowhere, Provider, Router};
+pub const fn describe_reason(why: Why) -> ReasonDescription {
+    use FaultLocation::{Account, Carrier, FarEnd, Line, NextLns, Nowhere, Provider, Router};
     const RESTART: &str = "Restart the CPE. If no new call arrives, report a line fault to the carrier.";
     const CHECK_LOGIN: &str = "Check the account, and the user name and password in the CPE.";
     let (cause, side, remedy) = match why {
@@ -241,48 +241,50 @@ pub const fn words(why: Why) -> Words {
             "Check the warnings and limits in \"holdfast status\".",
         ),
     };
-    Words { cause, side, remedy }
+    ReasonDescription { cause, side, remedy }
 }
 
-fn is_discarded(why: Why, detail: &[u8]) -> bool {
-    why == Why::RadiusSilent && detail.starts_with(DISCARDED)
+fn is_discarded_radius_reply(why: Why, detail: &[u8]) -> bool {
+    why == Why::RadiusSilent && detail.starts_with(RADIUS_DISCARDED_PREFIX)
 }
 
 /// Whether a subscriber's call has ended because of MPPE.
-pub fn is_of_mppe(why: Why, detail: &[u8]) -> bool {
-    why == Why::NoCommonMethod && detail.starts_with(MPPE)
+pub fn is_mppe_failure(why: Why, detail: &[u8]) -> bool {
+    why == Why::NoCommonMethod && detail.starts_with(MPPE_PREFIX)
 }
 
 /// Returns the cause with its detail text, escaped for a terminal.
 pub fn cause(why: Why, detail: &[u8]) -> String {
-    let cause = words(why).cause;
+    let cause = describe_reason(why).cause;
     match () {
         () if detail.is_empty() => cause.to_owned(),
-        () if is_discarded(why, detail) || is_of_mppe(why, detail) => names::shown(detail),
-        () => format!("{cause}: {}", names::shown(detail)),
+        () if is_discarded_radius_reply(why, detail) || is_mppe_failure(why, detail) => {
+            names::escape_for_display(detail)
+        }
+        () => format!("{cause}: {}", names::escape_for_display(detail)),
     }
 }
 
 /// Returns the human-readable fault location. For a rejected login, the fault may be in the account or in the
 /// CPE.
-pub fn place(why: Why) -> &'static str {
+pub fn fault_location_text(why: Why) -> &'static str {
     match why {
         Why::WrongPassword | Why::RadiusRefused | Why::Refused => {
             "the subscriber's account, or the password in the CPE"
         }
         Why::UnknownUser => "the subscriber's account, or the user name in the CPE",
-        why => words(why).side.text(),
+        why => describe_reason(why).side.text(),
     }
 }
 
 /// Returns the suggested action, which may be empty.
 pub fn remedy(why: Why, detail: &[u8]) -> &'static str {
-    match is_discarded(why, detail) {
-        false if is_of_mppe(why, detail) => {
+    match is_discarded_radius_reply(why, detail) {
+        false if is_mppe_failure(why, detail) => {
             "Check that the CPE uses MS-CHAPv2 and stateless MPPE with 128-bit keys, and that the line does not lose many packets."
         }
-        false => words(why).remedy,
-        true if detail.ends_with(UNSIGNED) => {
+        false => describe_reason(why).remedy,
+        true if detail.ends_with(RADIUS_UNSIGNED_SUFFIX) => {
             "Make the server add a Message-Authenticator to its answers, or set require_message_authenticator = \"auto\" in its [[radius]] section."
         }
         true => "Check that the server and its [[radius]] section have the same secret.",
@@ -291,18 +293,18 @@ pub fn remedy(why: Why, detail: &[u8]) -> &'static str {
 
 /// Returns the machine-readable reason, such as `wrong_password`.
 pub fn key(why: Why, detail: &[u8]) -> String {
-    match is_discarded(why, detail) {
+    match is_discarded_radius_reply(why, detail) {
         true => "radius_discarded".to_owned(),
-        false if is_of_mppe(why, detail) => "mppe".to_owned(),
+        false if is_mppe_failure(why, detail) => "mppe".to_owned(),
         false => why.as_str_name().trim_start_matches("WHY_").to_lowercase(),
     }
 }
 
 /// Describes why a tunnel was closed, for the log.
-pub fn tunnel_end(reason: &CloseReason) -> String {
+pub fn describe_tunnel_close(reason: &CloseReason) -> String {
     match reason {
-        CloseReason::Local(code) => format!("closed by this node ({})", result(code)),
-        CloseReason::Peer(Some(code)) => format!("closed by the peer ({})", result(code)),
+        CloseReason::Local(code) => format!("closed by this node ({})", describe_result_code(code)),
+        CloseReason::Peer(Some(code)) => format!("closed by the peer ({})", describe_result_code(code)),
         CloseReason::Peer(None) => "closed by the peer".to_owned(),
         CloseReason::NoAnswer => "the peer did not answer".to_owned(),
         CloseReason::TieLost => "the peer opened a tunnel at the same time".to_owned(),
@@ -310,11 +312,15 @@ pub fn tunnel_end(reason: &CloseReason) -> String {
 }
 
 /// Formats a Result Code AVP, escaped for a terminal, such as `result 2, error 6: no memory`.
-pub fn result(code: &ResultCode) -> String {
+pub fn describe_result_code(code: &ResultCode) -> String {
     let error = code.error.filter(|error| *error != 0);
     let error = error.map_or_else(String::new, |error| format!(", error {error}"));
     let colon = if code.text.is_empty() { "" } else { ": " };
-    format!("result {}{error}{colon}{}", code.result, names::shown(&code.text))
+    format!(
+        "result {}{error}{colon}{}",
+        code.result,
+        names::escape_for_display(&code.text)
+    )
 }
 
 #[cfg(test)]
@@ -322,27 +328,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_reason_has_words_and_every_account_fault_a_remedy() {
+    fn every_reason_has_a_cause_and_every_account_fault_a_remedy() {
         for why in (0..).map_while(|number| Why::try_from(number).ok()) {
-            let Words { cause, side, remedy } = words(why);
+            let ReasonDescription { cause, side, remedy } = describe_reason(why);
             assert!(!cause.is_empty() && !cause.ends_with('.'), "{why:?}");
-            assert!(side != Side::Account || remedy.ends_with('.'), "{why:?}");
+            assert!(side != FaultLocation::Account || remedy.ends_with('.'), "{why:?}");
         }
         assert_eq!(key(Why::WrongPassword, b""), "wrong_password");
     }
 
     #[test]
-    fn a_rejected_login_points_to_the_password_in_the_router_too() {
+    fn remedy_for_a_rejected_login_mentions_the_cpe_password() {
         for why in [Why::WrongPassword, Why::RadiusRefused] {
             assert!(remedy(why, b"").contains("password in the CPE"));
         }
     }
 
     #[test]
-    fn the_end_of_a_tunnel_is_told_in_words() {
+    fn tunnel_close_description_includes_the_escaped_result_text() {
         let code = ResultCode::with_error(6, 0, "bye\n");
         assert_eq!(
-            tunnel_end(&CloseReason::Peer(Some(code))),
+            describe_tunnel_close(&CloseReason::Peer(Some(code))),
             r"closed by the peer (result 6: bye\x{0a})"
         );
     }

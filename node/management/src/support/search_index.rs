@@ -2,8 +2,8 @@
 //! them.
 //!
 //! An index stores the [`Term`]s of a session, or of a block of past calls, in a [`TermSet`]. For substring
-//! searches, the set also has all four-byte fragments of the calls' texts. A [`Sieve`] then scans the encoded
-//! records for the text. Both steps can have false positives, which [`Who::matches`] removes, but no false
+//! searches, the set also has all four-byte fragments of the calls' texts. A [`RecordPrefilter`] then scans the encoded
+//! records for the text. Both steps can have false positives, which [`SubscriberQuery::matches`] removes, but no false
 //! negatives.
 
 use std::net::{IpAddr, Ipv4Addr};
@@ -12,8 +12,8 @@ use holdfast_telemetry::names;
 use ipnet::IpNet;
 use memchr::memmem::Finder;
 
-use super::subscriber_match::{DIGITS_MIN, NUMBER_PUNCTUATION, fold, login, number};
-use super::{Identity, LineIds, Match, Who};
+use super::subscriber_match::{DIGITS_MIN, NUMBER_PUNCTUATION, fold, login, phone_digits};
+use super::{CallIdentity, LineIds, MatchQuality, SubscriberQuery};
 
 /// The hash of a name, an ID, a number or an address. It is never stored on disk or sent to another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,7 +21,7 @@ pub struct Term(u64);
 
 /// Part of the hash, so that equal texts of different kinds give different terms.
 #[derive(Clone, Copy)]
-enum Kind {
+enum TermKind {
     Name = 1,
     Whole,
     Number,
@@ -32,29 +32,29 @@ enum Kind {
 impl Term {
     /// Returns the term for calls from this line that sent no user name.
     pub fn unnamed(line: LineIds<'_>) -> Self {
-        Self::of(Kind::Unnamed, &line.all().concat())
+        Self::of(TermKind::Unnamed, &line.all().concat())
     }
 
     /// Returns the term for a user name or site name.
     pub fn name(name: &[u8]) -> Self {
-        Self::folded(Kind::Name, name, names::folded)
+        Self::folded(TermKind::Name, name, names::folded)
     }
 
     fn whole(text: &[u8]) -> Self {
-        Self::folded(Kind::Whole, text.trim_ascii(), fold)
+        Self::folded(TermKind::Whole, text.trim_ascii(), fold)
     }
 
     /// Returns the term for a telephone number. It uses only the last digits, because notations differ in
     /// their prefix.
     fn number(digits: &[u8]) -> Self {
-        Self::of(Kind::Number, last_digits(digits))
+        Self::of(TermKind::Number, last_digits(digits))
     }
 
     fn address(address: Ipv4Addr) -> Self {
-        Self::of(Kind::Address, &address.octets())
+        Self::of(TermKind::Address, &address.octets())
     }
 
-    fn folded(kind: Kind, text: &[u8], fold: fn(&[u8]) -> Vec<u8>) -> Self {
+    fn folded(kind: TermKind, text: &[u8], fold: fn(&[u8]) -> Vec<u8>) -> Self {
         match text.is_ascii() {
             true => Self::of(kind, text),
             false => Self::of(kind, &fold(text)),
@@ -62,7 +62,7 @@ impl Term {
     }
 
     /// Hashes with FNV-1a, ignoring ASCII case. A final mixing step makes all bits depend on the last bytes.
-    fn of(kind: Kind, bytes: &[u8]) -> Self {
+    fn of(kind: TermKind, bytes: &[u8]) -> Self {
         let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
         let start = step(0xcbf2_9ce4_8422_2325, kind as u8);
         let hash = bytes.iter().map(u8::to_ascii_lowercase).fold(start, step);
@@ -71,7 +71,7 @@ impl Term {
     }
 
     /// Returns the term's word index and bit mask in a Bloom filter of `words` words.
-    fn place(self, words: usize) -> (usize, u64) {
+    fn bloom_position(self, words: usize) -> (usize, u64) {
         let bits = (0..5).fold(0, |bits, at| bits | 1 << (self.0 >> (6 * at) & 63));
         ((((self.0 >> 32) * words as u64) >> 32) as usize, bits)
     }
@@ -94,7 +94,7 @@ impl Fragment {
     }
 
     /// Returns the fragment's word index and bit mask in a Bloom filter of `words` words.
-    fn place(self, words: usize) -> (usize, u64) {
+    fn bloom_position(self, words: usize) -> (usize, u64) {
         let bit = ((u64::from(self.0) * 64 * words as u64) >> 32) as usize;
         (bit / 64, 1 << (bit % 64))
     }
@@ -120,7 +120,9 @@ impl<Terms: AsRef<[u64]>, Fragments: AsRef<[u64]>> TermSet<Terms, Fragments> {
     /// Returns whether any of these terms may have been added.
     pub fn may_contain(&self, terms: &[Term]) -> bool {
         let words = self.terms.as_ref();
-        terms.iter().any(|term| is_set(words, term.place(words.len())))
+        terms
+            .iter()
+            .any(|term| is_set(words, term.bloom_position(words.len())))
     }
 
     /// Returns whether all of these fragments may have been added.
@@ -128,7 +130,7 @@ impl<Terms: AsRef<[u64]>, Fragments: AsRef<[u64]>> TermSet<Terms, Fragments> {
         let words = self.fragments.as_ref();
         fragments
             .iter()
-            .all(|fragment| is_set(words, fragment.place(words.len())))
+            .all(|fragment| is_set(words, fragment.bloom_position(words.len())))
     }
 
     /// Returns the size of both filters, in bytes.
@@ -143,27 +145,27 @@ fn is_set(words: &[u64], (at, bits): (usize, u64)) -> bool {
 
 fn add_terms(words: &mut [u64], terms: impl IntoIterator<Item = Term>) {
     for term in terms {
-        let (at, bits) = term.place(words.len());
+        let (at, bits) = term.bloom_position(words.len());
         words[at] |= bits;
     }
 }
 
-fn add_fragments(words: &mut [u64], call: &Identity<'_>) {
+fn add_fragments(words: &mut [u64], call: &CallIdentity<'_>) {
     let mut add = |text: &[u8]| {
         for fragment in Fragment::all(text) {
-            let (at, bit) = fragment.place(words.len());
+            let (at, bit) = fragment.bloom_position(words.len());
             words[at] |= bit;
         }
     };
     call.texts().into_iter().for_each(&mut add);
     call.numbers()
         .into_iter()
-        .filter_map(number)
+        .filter_map(phone_digits)
         .for_each(|digits| add(&digits));
 }
 
 impl CallTerms {
-    pub fn of_call(call: &Identity<'_>) -> Self {
+    pub fn of_call(call: &CallIdentity<'_>) -> Self {
         let mut set = Self::default();
         add_terms(&mut set.terms, call.terms());
         add_fragments(&mut set.fragments, call);
@@ -179,7 +181,7 @@ pub struct BlockTermsBuilder {
 }
 
 impl BlockTermsBuilder {
-    pub fn add(&mut self, call: &Identity<'_>) {
+    pub fn add(&mut self, call: &CallIdentity<'_>) {
         self.terms.extend(call.terms());
         self.fragments.resize(BLOCK_FRAGMENT_WORDS, 0);
         add_fragments(&mut self.fragments, call);
@@ -198,13 +200,13 @@ impl BlockTermsBuilder {
     }
 }
 
-impl Identity<'_> {
+impl CallIdentity<'_> {
     /// All terms by which the call can be looked up.
     fn terms(&self) -> impl Iterator<Item = Term> {
         let is_set = |text: &&[u8]| !text.is_empty();
         let names = [self.user, self.site.as_bytes()].into_iter().filter(is_set);
         let texts = self.texts().into_iter().chain([login(self.user)]).filter(is_set);
-        let numbers = self.numbers().into_iter().filter_map(number);
+        let numbers = self.numbers().into_iter().filter_map(phone_digits);
         let addresses = self.networks.into_iter().flatten().filter_map(ipv4_host);
         let is_unnamed = self.user.is_empty() && self.line.is_known();
         (names.map(Term::name))
@@ -217,7 +219,7 @@ impl Identity<'_> {
 
 /// An index query, which selects the calls that must be compared with a search text.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Lookup {
+pub enum IndexQuery {
     /// The calls that have at least one of these terms.
     AnyOf(Vec<Term>),
     /// The calls that have all fragments of at least one of these texts.
@@ -225,7 +227,7 @@ pub enum Lookup {
     All,
 }
 
-impl Lookup {
+impl IndexQuery {
     /// Whether no call can match.
     pub fn is_empty(&self) -> bool {
         matches!(self, Self::AnyOf(terms) if terms.is_empty())
@@ -241,42 +243,42 @@ impl Lookup {
     }
 }
 
-impl Who {
+impl SubscriberQuery {
     /// Returns the index query that finds the calls with this match quality.
-    pub fn lookup(&self, quality: Match) -> Lookup {
+    pub fn lookup(&self, quality: MatchQuality) -> IndexQuery {
         let is_loose = !self.is_exact && self.net.is_none();
         let whole = Term::whole(&self.name);
         let terms = match (quality, &self.line, self.net) {
-            (Match::Number | Match::Part, ..) if !is_loose => Vec::new(),
+            (MatchQuality::Number | MatchQuality::Part, ..) if !is_loose => Vec::new(),
             // Search by the line ID, because thousands of lines may share a login.
             (_, Some(line), _) if !line.is_empty() => vec![Term::whole(line)],
-            (Match::Name, ..) => vec![Term::name(&self.name)],
-            (Match::Whole, _, None) => vec![whole],
-            (Match::Whole, _, Some(net)) => match ipv4_host(net) {
+            (MatchQuality::Name, ..) => vec![Term::name(&self.name)],
+            (MatchQuality::Whole, _, None) => vec![whole],
+            (MatchQuality::Whole, _, Some(net)) => match ipv4_host(net) {
                 Some(address) => vec![whole, Term::address(address)],
-                None => return Lookup::All,
+                None => return IndexQuery::All,
             },
-            (Match::Number, ..) => Vec::from_iter(self.number.as_deref().map(Term::number)),
+            (MatchQuality::Number, ..) => Vec::from_iter(self.number.as_deref().map(Term::number)),
             // The index ignores only ASCII case, so it cannot be used for other letters.
-            (Match::Part, ..) if !self.folded.is_ascii() => return Lookup::All,
-            (Match::Part, ..) => {
+            (MatchQuality::Part, ..) if !self.folded.is_ascii() => return IndexQuery::All,
+            (MatchQuality::Part, ..) => {
                 let parts = [&self.folded].into_iter().chain(&self.number);
-                return Lookup::Parts(parts.map(|part| Fragment::all(part).collect()).collect());
+                return IndexQuery::Parts(parts.map(|part| Fragment::all(part).collect()).collect());
             }
         };
-        Lookup::AnyOf(terms)
+        IndexQuery::AnyOf(terms)
     }
 
     /// Returns a prefilter that accepts the encoded record of every matching call.
-    pub fn sieve(&self) -> Sieve {
+    pub fn sieve(&self) -> RecordPrefilter {
         match &self.number {
             // Accept everything: addresses are not stored as text, and the prefilter ignores only ASCII case.
-            _ if self.net.is_some() || !self.name.is_ascii() => Sieve::default(),
-            Some(digits) => Sieve {
+            _ if self.net.is_some() || !self.name.is_ascii() => RecordPrefilter::default(),
+            Some(digits) => RecordPrefilter {
                 skips_punctuation: true,
-                ..Sieve::of(last_digits(digits))
+                ..RecordPrefilter::of(last_digits(digits))
             },
-            None => Sieve::of(&self.folded),
+            None => RecordPrefilter::of(&self.folded),
         }
     }
 }
@@ -284,14 +286,14 @@ impl Who {
 /// A substring search in encoded records, which avoids decoding records that cannot match. The default
 /// accepts everything.
 #[derive(Debug, Default)]
-pub struct Sieve {
+pub struct RecordPrefilter {
     wanted: Option<Finder<'static>>,
     skips_punctuation: bool,
     /// A reusable buffer for the normalized input.
     folded: Vec<u8>,
 }
 
-impl Sieve {
+impl RecordPrefilter {
     /// Creates a prefilter that accepts records containing `text`, ignoring ASCII case.
     pub fn of(text: &[u8]) -> Self {
         Self {
@@ -329,7 +331,7 @@ fn last_digits(digits: &[u8]) -> &[u8] {
     &digits[digits.len() - DIGITS_MIN..]
 }
 
-/// Returns the address of an IPv4 /32. Every IPv4 network of an [`Identity`] is a /32.
+/// Returns the address of an IPv4 /32. Every IPv4 network of an [`CallIdentity`] is a /32.
 fn ipv4_host(net: IpNet) -> Option<Ipv4Addr> {
     match net.addr() {
         IpAddr::V4(address) if net.prefix_len() == 32 => Some(address),
@@ -352,13 +354,13 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(4_000))]
 
         #[test]
-        fn no_match_is_ruled_out(
+        fn index_and_prefilter_have_no_false_negatives(
             texts in proptest::array::uniform6(TEXT),
             (other, source, skipped, is_upper) in (TEXT, 0..8usize, 0..3usize, any::<bool>()),
             line in proptest::option::of(proptest::option::of(2..5usize)),
         ) {
             let [user, site, calling, circuit, remote, lac] = &texts;
-            let call = Identity {
+            let call = CallIdentity {
                 user: user.as_bytes(),
                 site,
                 line: LineIds {
@@ -371,7 +373,7 @@ mod tests {
             };
             let text: String = texts.get(source).unwrap_or(&other).chars().skip(skipped).collect();
             let text = if is_upper { text.to_uppercase() } else { text };
-            let Ok(mut who) = text.parse::<Who>() else { return Ok(()) };
+            let Ok(mut who) = text.parse::<SubscriberQuery>() else { return Ok(()) };
             if let Some(line) = line {
                 who = who.exactly(line.map(|at| texts[at].clone().into_bytes()));
             }
@@ -383,32 +385,37 @@ mod tests {
     }
 
     #[test]
-    fn nearly_all_other_calls_are_ruled_out() {
+    fn index_and_prefilter_have_few_false_positives() {
         let name = |number: usize| format!("user{}@isp.example", number * 7_919 % 1_000_000);
         let mut block = BlockTermsBuilder::default();
         for user in (0..250).map(name) {
             let user = user.as_bytes();
-            block.add(&Identity {
+            block.add(&CallIdentity {
                 user,
-                ..Identity::default()
+                ..CallIdentity::default()
             });
         }
         let set = block.build();
         let claimed = |numbers: std::ops::Range<usize>, quality, skipped: usize| {
             let lookup = |number| {
                 name(number)[skipped..]
-                    .parse::<Who>()
+                    .parse::<SubscriberQuery>()
                     .expect("a text")
                     .lookup(quality)
             };
             numbers.filter(|number| lookup(*number).includes(&set)).count()
         };
-        for (quality, skipped) in [(Match::Name, 0), (Match::Part, 2)] {
+        for (quality, skipped) in [(MatchQuality::Name, 0), (MatchQuality::Part, 2)] {
             assert_eq!(claimed(0..250, quality, skipped), 250);
             assert!(claimed(250..10_250, quality, skipped) < 200, "{quality:?}");
         }
 
-        let passes = |text: &str, stored: &[u8]| text.parse::<Who>().expect("a text").sieve().passes(stored);
+        let passes = |text: &str, stored: &[u8]| {
+            text.parse::<SubscriberQuery>()
+                .expect("a text")
+                .sieve()
+                .passes(stored)
+        };
         assert!(passes("ann", b"\x12JOANNA") && !passes("ann", b"\x12an n"));
         assert!(passes("030 1234567", b"+49 30 1234-567") && !passes("030 1234567", b"1234x567"));
     }

@@ -20,7 +20,7 @@ const AGENT_REMOTE_ID: u32 = 2;
 
 /// An operator's search text for subscribers, in parsed form.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Who {
+pub struct SubscriberQuery {
     /// The text as typed, with escapes decoded.
     pub(super) name: Vec<u8>,
     /// The text in lower case, without surrounding spaces.
@@ -39,7 +39,7 @@ pub struct Who {
 
 /// How well a search text matches, from worst to best. A search shows only its best matches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Match {
+pub enum MatchQuality {
     /// The text is a substring of a name, a number or an ID.
     Part,
     /// The text is the same telephone number in a different notation.
@@ -51,7 +51,7 @@ pub enum Match {
     Name,
 }
 
-impl Match {
+impl MatchQuality {
     /// All match qualities, in the order in which a search tries them.
     pub const BEST_FIRST: [Self; 4] = [Self::Name, Self::Whole, Self::Number, Self::Part];
 }
@@ -66,7 +66,7 @@ pub struct LineIds<'a> {
 
 /// The searchable fields of a call.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Identity<'a> {
+pub struct CallIdentity<'a> {
     pub user: &'a [u8],
     /// The `[[site]]` that the call was dialled for.
     pub site: &'a str,
@@ -79,7 +79,7 @@ pub struct Identity<'a> {
 
 /// Identifies a subscriber, for grouping calls.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Key {
+pub enum SubscriberKey {
     /// A `[[site]]`.
     Site(String),
     /// A user name, in lower case.
@@ -88,7 +88,7 @@ pub enum Key {
     Line([Vec<u8>; 3]),
 }
 
-impl<'a> Identity<'a> {
+impl<'a> CallIdentity<'a> {
     /// The texts that a search text is compared with.
     pub(super) fn texts(&self) -> [&'a [u8]; 6] {
         let [calling, circuit, remote] = self.line.all();
@@ -113,11 +113,11 @@ impl<'a> Identity<'a> {
     }
 
     /// Returns the key that all calls of the same subscriber share.
-    pub fn key(&self) -> Key {
+    pub fn key(&self) -> SubscriberKey {
         match (self.site, self.user) {
             ("", []) => self.line.key(),
-            ("", user) => Key::User(names::folded(user)),
-            (site, _) => Key::Site(site.to_owned()),
+            ("", user) => SubscriberKey::User(names::folded(user)),
+            (site, _) => SubscriberKey::Site(site.to_owned()),
         }
     }
 }
@@ -142,8 +142,8 @@ impl<'a> LineIds<'a> {
     }
 
     /// The key of the calls from this line that sent no user name.
-    pub fn key(&self) -> Key {
-        Key::Line(self.all().map(<[u8]>::to_vec))
+    pub fn key(&self) -> SubscriberKey {
+        SubscriberKey::Line(self.all().map(<[u8]>::to_vec))
     }
 
     /// Returns the calling number, circuit ID and remote ID.
@@ -152,7 +152,7 @@ impl<'a> LineIds<'a> {
     }
 }
 
-impl str::FromStr for Who {
+impl str::FromStr for SubscriberQuery {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
@@ -166,7 +166,7 @@ impl str::FromStr for Who {
         let text = text.trim();
         Ok(Self {
             folded: fold(name.trim_ascii()),
-            number: number(&name),
+            number: phone_digits(&name),
             net: text
                 .parse::<IpAddr>()
                 .map(IpNet::from)
@@ -180,7 +180,7 @@ impl str::FromStr for Who {
     }
 }
 
-impl Who {
+impl SubscriberQuery {
     /// Restricts the query to exact matches, and optionally to one line.
     pub fn exactly(self, line: Option<Vec<u8>>) -> Self {
         let is_exact = true;
@@ -202,36 +202,36 @@ impl Who {
     }
 
     /// Returns how well a call matches, ignoring letter case, or `None` if it does not match.
-    pub fn matches(&self, call: &Identity<'_>) -> Option<Match> {
+    pub fn matches(&self, call: &CallIdentity<'_>) -> Option<MatchQuality> {
         let is_on_line = self
             .line
             .as_ref()
             .is_none_or(|line| call.line.all().contains(&&line[..]));
-        is_on_line.then(|| self.rate(call)).flatten()
+        is_on_line.then(|| self.match_quality(call)).flatten()
     }
 
-    fn rate(&self, call: &Identity<'_>) -> Option<Match> {
+    fn match_quality(&self, call: &CallIdentity<'_>) -> Option<MatchQuality> {
         let names = [call.user, call.site.as_bytes()];
         if names.iter().any(|name| is_same_user(&self.name, name)) {
-            return Some(Match::Name);
+            return Some(MatchQuality::Name);
         }
         let texts = call.texts();
-        let is_whole = texts.iter().any(|text| self.is(text)) || self.is(login(call.user));
+        let is_whole = texts.iter().any(|text| self.equals_text(text)) || self.equals_text(login(call.user));
         if let Some(wanted) = &self.net {
             // Addresses are never matched as substrings: 10.0.0.1 must not find 10.0.0.15.
             let overlaps = |net: &IpNet| net.contains(wanted) || wanted.contains(net);
-            return (is_whole || call.networks.iter().flatten().any(overlaps)).then_some(Match::Whole);
+            return (is_whole || call.networks.iter().flatten().any(overlaps)).then_some(MatchQuality::Whole);
         }
         match () {
-            () if is_whole => Some(Match::Whole),
+            () if is_whole => Some(MatchQuality::Whole),
             () if self.is_exact => None,
-            () if self.has_number(call, is_same_number) => Some(Match::Number),
-            () if texts.iter().any(|text| self.is_part_of(text)) => Some(Match::Part),
-            () => self.has_number(call, contains).then_some(Match::Part),
+            () if self.has_number(call, is_same_number) => Some(MatchQuality::Number),
+            () if texts.iter().any(|text| self.is_part_of(text)) => Some(MatchQuality::Part),
+            () => self.has_number(call, contains).then_some(MatchQuality::Part),
         }
     }
 
-    fn is(&self, text: &[u8]) -> bool {
+    fn equals_text(&self, text: &[u8]) -> bool {
         let text = text.trim_ascii();
         match self.folded.is_ascii() {
             true => !text.is_empty() && text.eq_ignore_ascii_case(&self.folded),
@@ -246,9 +246,9 @@ impl Who {
         }
     }
 
-    fn has_number(&self, call: &Identity<'_>, fits: fn(&[u8], &[u8]) -> bool) -> bool {
+    fn has_number(&self, call: &CallIdentity<'_>, fits: fn(&[u8], &[u8]) -> bool) -> bool {
         self.number.as_ref().is_some_and(|wanted| {
-            let mut numbers = call.numbers().into_iter().filter_map(number);
+            let mut numbers = call.numbers().into_iter().filter_map(phone_digits);
             numbers.any(|number| fits(&number, wanted))
         })
     }
@@ -288,7 +288,7 @@ fn is_same_number(one: &[u8], other: &[u8]) -> bool {
 }
 
 /// The digits of a telephone number, without punctuation and leading zeros.
-pub(super) fn number(text: &[u8]) -> Option<Vec<u8>> {
+pub(super) fn phone_digits(text: &[u8]) -> Option<Vec<u8>> {
     if !text
         .iter()
         .all(|byte| byte.is_ascii_digit() || NUMBER_PUNCTUATION.contains(byte))
@@ -304,33 +304,41 @@ pub(super) fn number(text: &[u8]) -> Option<Vec<u8>> {
 mod tests {
     use super::*;
 
-    fn matches(who: &str, call: &Identity<'_>) -> Option<Match> {
-        who.parse::<Who>().expect("a search text").matches(call)
+    fn matches(who: &str, call: &CallIdentity<'_>) -> Option<MatchQuality> {
+        who.parse::<SubscriberQuery>()
+            .expect("a search text")
+            .matches(call)
     }
 
-    fn of_user(who: &str, user: &[u8]) -> Option<Match> {
+    fn match_user(who: &str, user: &[u8]) -> Option<MatchQuality> {
         matches(
             who,
-            &Identity {
+            &CallIdentity {
                 user,
-                ..Identity::default()
+                ..CallIdentity::default()
             },
         )
     }
 
     #[test]
-    fn a_name_beats_a_login_and_a_login_beats_a_longer_name() {
-        assert_eq!(of_user("ann", b"ANN"), Some(Match::Name));
-        assert_eq!(of_user("ann", b"ann@isp.example"), Some(Match::Whole));
-        assert_eq!(of_user("ann", br"CORP\ann"), Some(Match::Whole));
-        assert_eq!(of_user("ann", b"joanna@isp.example"), Some(Match::Part));
-        assert_eq!(of_user("ann", b"bob"), None);
-        assert_eq!(of_user("12345", b"12345@isp.example"), Some(Match::Whole));
-        assert_eq!(of_user("12345", b"9912345@isp.example"), Some(Match::Number));
+    fn full_name_ranks_above_login_and_login_above_substring() {
+        assert_eq!(match_user("ann", b"ANN"), Some(MatchQuality::Name));
+        assert_eq!(match_user("ann", b"ann@isp.example"), Some(MatchQuality::Whole));
+        assert_eq!(match_user("ann", br"CORP\ann"), Some(MatchQuality::Whole));
+        assert_eq!(match_user("ann", b"joanna@isp.example"), Some(MatchQuality::Part));
+        assert_eq!(match_user("ann", b"bob"), None);
+        assert_eq!(
+            match_user("12345", b"12345@isp.example"),
+            Some(MatchQuality::Whole)
+        );
+        assert_eq!(
+            match_user("12345", b"9912345@isp.example"),
+            Some(MatchQuality::Number)
+        );
     }
 
     #[test]
-    fn a_number_is_found_however_it_is_written() {
+    fn phone_number_matches_in_any_notation() {
         let of_line = |who: &str, number: &str| {
             let line = LineIds {
                 calling_number: number.as_bytes(),
@@ -338,9 +346,9 @@ mod tests {
             };
             matches(
                 who,
-                &Identity {
+                &CallIdentity {
                     line,
-                    ..Identity::default()
+                    ..CallIdentity::default()
                 },
             )
         };
@@ -352,11 +360,11 @@ mod tests {
             "004930 12345",
             "(030) 12345",
         ] {
-            assert!(of_line(who, "03012345") >= Some(Match::Number), "{who}");
-            assert!(of_line(who, "+493012345") >= Some(Match::Number), "{who}");
+            assert!(of_line(who, "03012345") >= Some(MatchQuality::Number), "{who}");
+            assert!(of_line(who, "+493012345") >= Some(MatchQuality::Number), "{who}");
             assert_eq!(of_line(who, "03012346"), None, "{who}");
         }
-        assert_eq!(of_line("2345", "03012345"), Some(Match::Part));
+        assert_eq!(of_line("2345", "03012345"), Some(MatchQuality::Part));
     }
 
     #[test]
@@ -366,27 +374,36 @@ mod tests {
             remote_id: b"10.0.0.15",
             ..LineIds::default()
         };
-        let call = Identity {
+        let call = CallIdentity {
             line,
-            ..Identity::default()
+            ..CallIdentity::default()
         };
-        assert_eq!(matches("DSLAM-7 eth 1/1/30", &call), Some(Match::Whole));
-        assert_eq!(matches("dslam-7 eth 1/1/3", &call), Some(Match::Part));
-        assert_eq!(matches("10.0.0.15", &call), Some(Match::Whole));
+        assert_eq!(matches("DSLAM-7 eth 1/1/30", &call), Some(MatchQuality::Whole));
+        assert_eq!(matches("dslam-7 eth 1/1/3", &call), Some(MatchQuality::Part));
+        assert_eq!(matches("10.0.0.15", &call), Some(MatchQuality::Whole));
         assert_eq!(matches("10.0.0.1", &call), None);
     }
 
     #[test]
-    fn any_name_can_be_typed() {
-        assert_eq!(of_user("MÜLLER", "müller".as_bytes()), Some(Match::Name));
-        assert_eq!(of_user("MÜLLER", "Jürgen Müller".as_bytes()), Some(Match::Part));
-        assert_eq!(of_user("MÜLLER", b"muller"), None);
-        assert_eq!(of_user(r"m\x{fc}ller", b"m\xfcller"), Some(Match::Name));
-        assert_eq!(of_user(r"m\x{fc}ller", b"m\xf6ller"), None);
-        assert_eq!(of_user("ann ", b"ann "), Some(Match::Name));
-        assert_eq!(of_user("ann ", b"ann"), Some(Match::Whole));
-        assert_eq!(of_user("10.0.0.1", b"10.0.0.1"), Some(Match::Name));
-        assert_eq!(of_user(" ", b"ann"), None);
-        assert!("".parse::<Who>().is_err() && "x".repeat(TEXT_BYTES_MAX + 1).parse::<Who>().is_err());
+    fn names_with_unicode_escapes_or_spaces_can_be_searched() {
+        assert_eq!(
+            match_user("MÜLLER", "müller".as_bytes()),
+            Some(MatchQuality::Name)
+        );
+        assert_eq!(
+            match_user("MÜLLER", "Jürgen Müller".as_bytes()),
+            Some(MatchQuality::Part)
+        );
+        assert_eq!(match_user("MÜLLER", b"muller"), None);
+        assert_eq!(match_user(r"m\x{fc}ller", b"m\xfcller"), Some(MatchQuality::Name));
+        assert_eq!(match_user(r"m\x{fc}ller", b"m\xf6ller"), None);
+        assert_eq!(match_user("ann ", b"ann "), Some(MatchQuality::Name));
+        assert_eq!(match_user("ann ", b"ann"), Some(MatchQuality::Whole));
+        assert_eq!(match_user("10.0.0.1", b"10.0.0.1"), Some(MatchQuality::Name));
+        assert_eq!(match_user(" ", b"ann"), None);
+        assert!(
+            "".parse::<SubscriberQuery>().is_err()
+                && "x".repeat(TEXT_BYTES_MAX + 1).parse::<SubscriberQuery>().is_err()
+        );
     }
 }

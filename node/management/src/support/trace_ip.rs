@@ -1,13 +1,13 @@
 //! Summarises a subscriber's IP packet in one line of text, for traces.
 
-use holdfast_dataplane::ip::{ICMP, ICMPV6, TCP, UDP, View, upper_layer};
+use holdfast_dataplane::ip::{ICMP, ICMPV6, IpHeaderView, TCP, UDP, upper_layer};
 
 /// Returns a summary such as `TCP 100.64.0.7:50123 > 192.0.2.9:443 SYN, 60 bytes`.
-pub fn words(packet: &[u8]) -> String {
-    let Ok(view) = View::parse(packet) else {
+pub fn describe_packet(packet: &[u8]) -> String {
+    let Ok(view) = IpHeaderView::parse(packet) else {
         return format!("malformed IP packet, {} bytes", packet.len());
     };
-    let View {
+    let IpHeaderView {
         source,
         destination,
         length,
@@ -28,10 +28,10 @@ pub fn words(packet: &[u8]) -> String {
     };
     let kind = body.first().copied().unwrap_or_default();
     match protocol {
-        TCP => ports("TCP", &flags(body.get(13).copied().unwrap_or_default())),
+        TCP => ports("TCP", &tcp_flag_names(body.get(13).copied().unwrap_or_default())),
         UDP => ports("UDP", ""),
         ICMP | ICMPV6 => {
-            let what = message(protocol, kind).map_or_else(|| format!("type {kind}"), str::to_owned);
+            let what = icmp_type_name(protocol, kind).map_or_else(|| format!("type {kind}"), str::to_owned);
             format!("ICMP {what} {source} > {destination}, {length} bytes")
         }
         other => format!("IP protocol {other} {source} > {destination}, {length} bytes"),
@@ -39,13 +39,13 @@ pub fn words(packet: &[u8]) -> String {
 }
 
 /// Returns the names of the set TCP flags, each preceded by a space.
-fn flags(octet: u8) -> String {
+fn tcp_flag_names(octet: u8) -> String {
     let names = ["FIN", "SYN", "RST", "PSH", "ACK"];
     let set = names.iter().enumerate().filter(|(bit, _)| octet >> bit & 1 == 1);
     set.map(|(_, name)| format!(" {name}")).collect()
 }
 
-const fn message(protocol: u8, kind: u8) -> Option<&'static str> {
+const fn icmp_type_name(protocol: u8, kind: u8) -> Option<&'static str> {
     Some(match (protocol, kind) {
         (ICMP, 8) | (ICMPV6, 128) => "echo request",
         (ICMP, 0) | (ICMPV6, 129) => "echo reply",

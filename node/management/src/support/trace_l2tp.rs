@@ -4,7 +4,7 @@ use holdfast_protocol::header::CONTROL_HEADER_LEN;
 use holdfast_protocol::iana::{MessageType, attribute};
 use holdfast_protocol::v3::iana as v3;
 
-use super::shown;
+use super::escape_for_display;
 
 /// Octets of an AVP's header.
 const AVP_HEADER: usize = 6;
@@ -14,7 +14,7 @@ const CISCO_SECRETS: [u16; 2] = [5, 12];
 
 /// An L2TP control message, decoded and redacted for a trace.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Call {
+pub struct TracedControlMessage {
     /// A summary such as `ICRQ: from 0301234567`, or `None` for a pure acknowledgement.
     pub text: Option<String>,
     /// Calling Number AVP.
@@ -25,7 +25,7 @@ pub struct Call {
     pub datagram: Vec<u8>,
 }
 
-impl Call {
+impl TracedControlMessage {
     /// Decodes a control message that has the standard 12-octet header.
     pub fn read(datagram: &[u8]) -> Self {
         let mut call = Self {
@@ -67,7 +67,7 @@ impl Call {
                     attribute::HOST_NAME => call.host_name = value.to_vec(),
                     _ => {}
                 }
-                said.extend(avp(number, value));
+                said.extend(describe_avp(number, value));
             }
             at += length;
         }
@@ -90,7 +90,7 @@ const fn is_secret(number: u16) -> bool {
     )
 }
 
-fn avp(number: u16, value: &[u8]) -> Option<String> {
+fn describe_avp(number: u16, value: &[u8]) -> Option<String> {
     let words: Vec<u16> = value
         .chunks_exact(2)
         .map(|pair| u16::from_be_bytes([pair[0], pair[1]]))
@@ -105,15 +105,15 @@ fn avp(number: u16, value: &[u8]) -> Option<String> {
             if text.is_empty() {
                 result
             } else {
-                format!("{result}, \"{}\"", shown(text))
+                format!("{result}, \"{}\"", escape_for_display(text))
             }
         }
-        attribute::HOST_NAME => format!("host {}", shown(value)),
-        attribute::CALLING_NUMBER => format!("from {}", shown(value)),
-        attribute::CALLED_NUMBER => format!("to {}", shown(value)),
+        attribute::HOST_NAME => format!("host {}", escape_for_display(value)),
+        attribute::CALLING_NUMBER => format!("from {}", escape_for_display(value)),
+        attribute::CALLED_NUMBER => format!("to {}", escape_for_display(value)),
         attribute::ASSIGNED_TUNNEL_ID => format!("tunnel {}", words.first()?),
         attribute::ASSIGNED_SESSION_ID => format!("session {}", words.first()?),
-        attribute::PROXY_AUTHEN_NAME => format!("user {}", shown(value)),
+        attribute::PROXY_AUTHEN_NAME => format!("user {}", escape_for_display(value)),
         attribute::CONNECT_SPEED_UPDATE => {
             // The speeds have 32 bits in version 2, and 64 in version 3.
             let speeds = words.get(2..).filter(|speeds| matches!(speeds.len(), 4 | 8))?;
@@ -134,7 +134,7 @@ fn avp(number: u16, value: &[u8]) -> Option<String> {
             format!("L2TPv3 connection {}", u32::from_be_bytes(value.try_into().ok()?))
         }
         v3::attribute::LOCAL_SESSION_ID => format!("session {}", u32::from_be_bytes(value.try_into().ok()?)),
-        v3::attribute::REMOTE_END_ID => format!("remote end {}", shown(value)),
+        v3::attribute::REMOTE_END_ID => format!("remote end {}", escape_for_display(value)),
         v3::attribute::PSEUDOWIRE_TYPE => format!("pseudowire type {}", words.first()?),
         v3::attribute::CIRCUIT_STATUS => format!("circuit status {:#x}", words.first()?),
         v3::attribute::SUBLAYER => format!("sublayer {}", words.first()?),
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_in_words_has_no_secret() {
+    fn control_message_is_summarized_and_its_secrets_are_redacted() {
         let avps = [
             avp_of(0x80, attribute::MESSAGE_TYPE, &[0, 10]),
             avp_of(0, attribute::CALLING_NUMBER, b"030123"),
@@ -169,27 +169,31 @@ mod tests {
             avp_of(0x40, attribute::CALLED_NUMBER, b"hidden"),
         ];
         let message = [&[0xc8, 2, 0, 0, 0, 1, 0, 0, 0, 1, 0, 1][..], &avps.concat()].concat();
-        let call = Call::read(&message);
+        let call = TracedControlMessage::read(&message);
         assert_eq!(call.text.as_deref(), Some("ICRQ: from 030123"));
         assert_eq!(call.calling_number, b"030123");
         let told = String::from_utf8_lossy(&call.datagram).into_owned();
         assert!(!told.contains("secret") && !told.contains("hidden") && told.contains("030123"));
         assert_eq!(call.datagram.len(), message.len());
-        assert_eq!(Call::read(&message[..CONTROL_HEADER_LEN]).text, None, "a ZLB");
+        assert_eq!(
+            TracedControlMessage::read(&message[..CONTROL_HEADER_LEN]).text,
+            None,
+            "a ZLB"
+        );
         let broken = [
             &message[..],
             &[0x80, 3, 0, 0, 0, 9],
             &avp_of(0, attribute::PROXY_AUTHEN_RESPONSE, b"secret"),
         ]
         .concat();
-        let told = String::from_utf8_lossy(&Call::read(&broken).datagram).into_owned();
+        let told = String::from_utf8_lossy(&TracedControlMessage::read(&broken).datagram).into_owned();
         assert!(!told.contains("secret") && told.contains("030123"));
     }
 
     proptest! {
         #[test]
-        fn whatever_comes_is_told(octets: Vec<u8>) {
-            let call = Call::read(&octets);
+        fn arbitrary_input_is_described_without_control_characters(octets: Vec<u8>) {
+            let call = TracedControlMessage::read(&octets);
             prop_assert_eq!(call.datagram.len(), octets.len());
             prop_assert!(!call.text.unwrap_or_default().chars().any(char::is_control));
         }

@@ -7,10 +7,10 @@ use holdfast_ppp::iana::{
     ccp_option, chap_algorithm, chap_code, code, ipcp_option, lcp_option, mppe_bit, pap_code, protocol,
 };
 
-use super::{shown, trace_ip};
+use super::{escape_for_display, trace_ip};
 
 /// Returns a summary such as `LCP Configure-Request 1: MRU 1492, magic 5a1b2c3d`.
-pub fn words(octets: &[u8]) -> String {
+pub fn describe_frame(octets: &[u8]) -> String {
     let Ok(Frame {
         protocol,
         information,
@@ -19,14 +19,14 @@ pub fn words(octets: &[u8]) -> String {
         return "malformed PPP frame".to_owned();
     };
     match protocol {
-        protocol::LCP => control("LCP", information, lcp),
-        protocol::IPCP => control("IPCP", information, ipcp),
-        protocol::IPV6CP => control("IPV6CP", information, ipv6cp),
-        protocol::PAP => pap(information),
-        protocol::CHAP => chap(information),
-        protocol::IPV4 => trace_ip::words(information),
-        protocol::IPV6 => ipv6(information),
-        protocol::CCP => control("CCP", information, ccp),
+        protocol::LCP => describe_control_packet("LCP", information, describe_lcp_option),
+        protocol::IPCP => describe_control_packet("IPCP", information, describe_ipcp_option),
+        protocol::IPV6CP => describe_control_packet("IPV6CP", information, describe_ipv6cp_option),
+        protocol::PAP => describe_pap(information),
+        protocol::CHAP => describe_chap(information),
+        protocol::IPV4 => trace_ip::describe_packet(information),
+        protocol::IPV6 => describe_ipv6(information),
+        protocol::CCP => describe_control_packet("CCP", information, describe_ccp_option),
         other => format!("protocol {other:#06x}, {} bytes", information.len()),
     }
 }
@@ -59,7 +59,7 @@ pub fn without_secrets(octets: &[u8]) -> Vec<u8> {
     frame::encode(protocol, &told)
 }
 
-fn control(name: &str, packet: &[u8], option: fn(u8, &[u8]) -> Option<String>) -> String {
+fn describe_control_packet(name: &str, packet: &[u8], option: fn(u8, &[u8]) -> Option<String>) -> String {
     let [kind, id, _, _, data @ ..] = packet else {
         return format!("{name}, truncated");
     };
@@ -79,24 +79,24 @@ fn control(name: &str, packet: &[u8], option: fn(u8, &[u8]) -> Option<String>) -
         _ => return format!("{name} code {kind} {id}"),
     };
     let said = match *kind {
-        code::CONFIGURE_REQUEST..=code::CONFIGURE_REJECT => options(data, option),
-        code::TERMINATE_REQUEST if !data.is_empty() => shown(data),
+        code::CONFIGURE_REQUEST..=code::CONFIGURE_REJECT => describe_options(data, option),
+        code::TERMINATE_REQUEST if !data.is_empty() => escape_for_display(data),
         code::PROTOCOL_REJECT if data.len() >= 2 => {
             format!("protocol {:#06x}", u16::from_be_bytes([data[0], data[1]]))
         }
         _ => String::new(),
     };
-    joined(format!("{name} {what} {id}"), &said)
+    append_detail(format!("{name} {what} {id}"), &said)
 }
 
-fn joined(head: String, said: &str) -> String {
+fn append_detail(head: String, said: &str) -> String {
     match said {
         "" => head,
         said => format!("{head}: {said}"),
     }
 }
 
-fn options(mut data: &[u8], option: fn(u8, &[u8]) -> Option<String>) -> String {
+fn describe_options(mut data: &[u8], option: fn(u8, &[u8]) -> Option<String>) -> String {
     let mut said = Vec::new();
     while let [kind, length, rest @ ..] = data {
         let Some(value) = usize::from(*length)
@@ -112,7 +112,7 @@ fn options(mut data: &[u8], option: fn(u8, &[u8]) -> Option<String>) -> String {
     said.join(", ")
 }
 
-fn lcp(kind: u8, value: &[u8]) -> Option<String> {
+fn describe_lcp_option(kind: u8, value: &[u8]) -> Option<String> {
     Some(match (kind, value) {
         (lcp_option::MRU, [high, low]) => format!("MRU {}", u16::from_be_bytes([*high, *low])),
         (lcp_option::AUTHENTICATION_PROTOCOL, [0xc0, 0x23]) => "PAP".to_owned(),
@@ -133,7 +133,7 @@ fn lcp(kind: u8, value: &[u8]) -> Option<String> {
     })
 }
 
-fn ipcp(kind: u8, value: &[u8]) -> Option<String> {
+fn describe_ipcp_option(kind: u8, value: &[u8]) -> Option<String> {
     let address = <[u8; 4]>::try_from(value).ok().map(Ipv4Addr::from);
     Some(match (kind, address) {
         (ipcp_option::IP_ADDRESS, Some(address)) => format!("address {address}"),
@@ -144,7 +144,7 @@ fn ipcp(kind: u8, value: &[u8]) -> Option<String> {
     })
 }
 
-fn ccp(kind: u8, value: &[u8]) -> Option<String> {
+fn describe_ccp_option(kind: u8, value: &[u8]) -> Option<String> {
     let bits = u32::from_be_bytes(value.try_into().ok().filter(|_| kind == ccp_option::MPPE)?);
     let names = [
         (mppe_bit::KEY_128, " 128-bit"),
@@ -165,7 +165,7 @@ fn ccp(kind: u8, value: &[u8]) -> Option<String> {
     Some(format!("MPPE {mode}{set}"))
 }
 
-fn ipv6cp(kind: u8, value: &[u8]) -> Option<String> {
+fn describe_ipv6cp_option(kind: u8, value: &[u8]) -> Option<String> {
     let id = <[u8; 8]>::try_from(value).ok().filter(|_| kind == 1)?;
     Some(format!("interface ID {:016x}", u64::from_be_bytes(id)))
 }
@@ -188,7 +188,7 @@ fn chap_name(data: &[u8]) -> Option<&[u8]> {
     rest.get(usize::from(*length)..)
 }
 
-fn pap(packet: &[u8]) -> String {
+fn describe_pap(packet: &[u8]) -> String {
     let [kind, id, _, _, data @ ..] = packet else {
         return "PAP, truncated".to_owned();
     };
@@ -200,7 +200,7 @@ fn pap(packet: &[u8]) -> String {
             return match pap_name(data) {
                 Some(name) => format!(
                     "PAP Authenticate-Request {id}: user {}, with a password",
-                    shown(name)
+                    escape_for_display(name)
                 ),
                 None => format!("PAP Authenticate-Request {id}, malformed"),
             };
@@ -209,10 +209,10 @@ fn pap(packet: &[u8]) -> String {
         pap_code::AUTHENTICATE_NAK => "Authenticate-Nak",
         _ => "packet with unknown code, ID",
     };
-    joined(format!("PAP {what} {id}"), &shown(text))
+    append_detail(format!("PAP {what} {id}"), &escape_for_display(text))
 }
 
-fn chap(packet: &[u8]) -> String {
+fn describe_chap(packet: &[u8]) -> String {
     let [kind, id, _, _, data @ ..] = packet else {
         return "CHAP, truncated".to_owned();
     };
@@ -220,21 +220,21 @@ fn chap(packet: &[u8]) -> String {
         chap_code::CHALLENGE => {
             let length = data.first().copied().map_or(0, usize::from);
             let name = data.get(1 + length..).unwrap_or_default();
-            joined(format!("CHAP Challenge {id}"), &shown(name))
+            append_detail(format!("CHAP Challenge {id}"), &escape_for_display(name))
         }
         chap_code::RESPONSE => match chap_name(data) {
-            Some(name) => format!("CHAP Response {id}: user {}", shown(name)),
+            Some(name) => format!("CHAP Response {id}: user {}", escape_for_display(name)),
             None => format!("CHAP Response {id}, malformed"),
         },
-        chap_code::SUCCESS => joined(format!("CHAP Success {id}"), &shown(data)),
-        chap_code::FAILURE => joined(format!("CHAP Failure {id}"), &shown(data)),
+        chap_code::SUCCESS => append_detail(format!("CHAP Success {id}"), &escape_for_display(data)),
+        chap_code::FAILURE => append_detail(format!("CHAP Failure {id}"), &escape_for_display(data)),
         _ => format!("CHAP code {kind} {id}"),
     }
 }
 
 /// Describes an IPv6 packet, with more detail for router discovery and DHCPv6, which run only between the CPE
 /// and the LNS.
-fn ipv6(packet: &[u8]) -> String {
+fn describe_ipv6(packet: &[u8]) -> String {
     const ICMP: u8 = 58;
     const UDP: u8 = 17;
     /// The DHCPv6 client and server ports (RFC 8415 §7.2).
@@ -244,7 +244,10 @@ fn ipv6(packet: &[u8]) -> String {
     };
     match (next, body) {
         (ICMP, [133, ..]) => "IPv6 Router Solicitation".to_owned(),
-        (ICMP, [134, ..]) => joined("IPv6 Router Advertisement".to_owned(), &advertised(body)),
+        (ICMP, [134, ..]) => append_detail(
+            "IPv6 Router Advertisement".to_owned(),
+            &describe_advertised_prefix(body),
+        ),
         (UDP, [_, _, high, low, _, _, _, _, kind, ..]) if PORTS.contains(&[*high, *low]) => {
             let kinds = [
                 "Solicit",
@@ -262,12 +265,12 @@ fn ipv6(packet: &[u8]) -> String {
             let kind = usize::from(*kind).checked_sub(1).and_then(|kind| kinds.get(kind));
             format!("DHCPv6 {}", kind.unwrap_or(&"message"))
         }
-        _ => trace_ip::words(packet),
+        _ => trace_ip::describe_packet(packet),
     }
 }
 
 /// Describes the prefix option of a Router Advertisement (RFC 4861 §4.6.2).
-fn advertised(body: &[u8]) -> String {
+fn describe_advertised_prefix(body: &[u8]) -> String {
     let mut rest = body.get(16..).unwrap_or_default();
     while let [kind, length, ..] = rest {
         let length = usize::from(*length).max(1) * 8;
@@ -287,8 +290,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn packets_in_words() {
-        let said = |protocol, information: &[u8]| words(&frame::encode(protocol, information));
+    fn control_and_auth_packets_are_described_as_text() {
+        let said = |protocol, information: &[u8]| describe_frame(&frame::encode(protocol, information));
         let request = [1, 7, 0, 14, 1, 4, 5, 212, 3, 5, 0xc2, 0x23, 5, 99, 2];
         assert_eq!(
             said(protocol::LCP, &request),
@@ -314,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn no_password_and_no_response_leaves() {
+    fn pap_password_and_chap_response_are_redacted() {
         let pap = b"\x01\x02\x00\x0f\x03ada\x06secret".to_vec();
         let chap = [&[2, 2, 0, 24, 16][..], b"the secret value", b"ada"].concat();
         for (protocol, packet) in [(protocol::PAP, pap), (protocol::CHAP, chap)] {
@@ -328,11 +331,11 @@ mod tests {
                 let mut broken = packet.clone();
                 broken[4] = length;
                 let broken = frame::encode(protocol, &broken);
-                let told = [without_secrets(&broken), words(&broken).into_bytes()].concat();
+                let told = [without_secrets(&broken), describe_frame(&broken).into_bytes()].concat();
                 assert!(
                     !told.windows(6).any(|part| part == b"secret"),
                     "{length}: {}",
-                    words(&broken)
+                    describe_frame(&broken)
                 );
             }
         }
@@ -340,10 +343,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn whatever_comes_is_told(octets: Vec<u8>, number in prop::sample::select(vec![protocol::LCP, protocol::IPCP, protocol::IPV6CP, protocol::PAP, protocol::CHAP, protocol::IPV6])) {
+        fn arbitrary_input_is_described_without_control_characters(octets: Vec<u8>, number in prop::sample::select(vec![protocol::LCP, protocol::IPCP, protocol::IPV6CP, protocol::PAP, protocol::CHAP, protocol::IPV6])) {
             let frame = frame::encode(number, &octets);
-            prop_assert!(!words(&frame).chars().any(char::is_control));
-            words(&octets);
+            prop_assert!(!describe_frame(&frame).chars().any(char::is_control));
+            describe_frame(&octets);
             without_secrets(&octets);
             let is_one = Frame::parse(&frame).is_ok();
             prop_assert_eq!(without_secrets(&frame).len(), if is_one { frame.len() } else { 0 });

@@ -10,18 +10,18 @@ use holdfast_cluster::NodeId;
 use ipnet::IpNet;
 use tokio::sync::mpsc;
 
-use super::{Identity, LineIds, TraceEvent, Who};
+use super::{CallIdentity, LineIds, SubscriberQuery, TraceEvent};
 
 /// Maximum number of concurrent traces. Every event is matched against each of them.
-pub const WATCHES_MAX: usize = 16;
+pub const ACTIVE_TRACES_MAX: usize = 16;
 /// Maximum number of queued events for other members. Further events are dropped.
-const OUTBOX: usize = 4_096;
+const OUTBOX_CAPACITY: usize = 4_096;
 /// A trace for another member expires this long after its last renewal.
-const LEASE: Duration = Duration::from_secs(15);
+const REMOTE_TRACE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The subscriber or LAC that a trace event is about.
 #[derive(Clone, Debug, Default)]
-pub struct Subject {
+pub struct TraceSubject {
     pub user: Vec<u8>,
     pub calling_number: Vec<u8>,
     pub circuit_id: Vec<u8>,
@@ -34,17 +34,17 @@ pub struct Subject {
     pub address: Option<IpAddr>,
 }
 
-impl Subject {
+impl TraceSubject {
     /// Returns the first known of user name, calling number and LAC name, escaped for display.
     pub fn name(&self) -> String {
         let names = [&self.user, &self.calling_number, &self.lac];
         let known = names.into_iter().find(|name| !name.is_empty());
-        known.map_or_else(|| "-".to_owned(), |name| super::shown(name))
+        known.map_or_else(|| "-".to_owned(), |name| super::escape_for_display(name))
     }
 
-    fn is(&self, who: &Who) -> bool {
+    fn matches(&self, who: &SubscriberQuery) -> bool {
         let [lac, own] = [self.lac_address, self.address].map(|address| address.map(IpNet::from));
-        let call = Identity {
+        let call = CallIdentity {
             user: &self.user,
             site: &self.site,
             line: LineIds {
@@ -61,16 +61,16 @@ impl Subject {
 
 /// A trace event to send to another member, with the number that identifies the trace there.
 #[derive(Debug)]
-pub struct ForMember {
+pub struct RemoteTraceEvent {
     pub member: NodeId,
     pub number: u64,
     pub line: TraceEvent,
 }
 
 #[derive(Debug)]
-struct Watch {
+struct ActiveTrace {
     number: u64,
-    who: Who,
+    who: SubscriberQuery,
     until: Instant,
     /// The member that requested the trace, or `None` for an operator on this node.
     member: Option<NodeId>,
@@ -83,15 +83,18 @@ struct Watch {
 #[derive(Debug)]
 pub struct Tracer {
     is_active: AtomicBool,
-    watches: Mutex<Vec<Watch>>,
+    watches: Mutex<Vec<ActiveTrace>>,
     /// The event channels of operators on this node, by trace number.
     operators: Mutex<HashMap<u64, mpsc::Sender<TraceEvent>>>,
-    outbox: (mpsc::Sender<ForMember>, Mutex<Option<mpsc::Receiver<ForMember>>>),
+    outbox: (
+        mpsc::Sender<RemoteTraceEvent>,
+        Mutex<Option<mpsc::Receiver<RemoteTraceEvent>>>,
+    ),
 }
 
 impl Default for Tracer {
     fn default() -> Self {
-        let (sender, receiver) = mpsc::channel(OUTBOX);
+        let (sender, receiver) = mpsc::channel(OUTBOX_CAPACITY);
         Self {
             is_active: AtomicBool::new(false),
             watches: Mutex::default(),
@@ -111,12 +114,12 @@ impl Tracer {
     pub fn begin(
         &self,
         number: u64,
-        who: Who,
+        who: SubscriberQuery,
         time: Duration,
         events: mpsc::Sender<TraceEvent>,
     ) -> Option<()> {
         let until = Instant::now() + time;
-        self.watch(Watch {
+        self.add_trace(ActiveTrace {
             number,
             who,
             until,
@@ -135,8 +138,8 @@ impl Tracer {
 
     /// Starts or renews a trace of `who` for an operator on another member, which must repeat the request
     /// periodically.
-    pub fn begin_for(&self, member: NodeId, number: u64, who: Who) {
-        let until = Instant::now() + LEASE;
+    pub fn begin_for(&self, member: NodeId, number: u64, who: SubscriberQuery) {
+        let until = Instant::now() + REMOTE_TRACE_TIMEOUT;
         if let Some(watch) = lock(&self.watches)
             .iter_mut()
             .find(|watch| watch.number == number)
@@ -144,7 +147,7 @@ impl Tracer {
             watch.until = until;
             return;
         }
-        let _ = self.watch(Watch {
+        let _ = self.add_trace(ActiveTrace {
             number,
             who,
             until,
@@ -161,17 +164,17 @@ impl Tracer {
     }
 
     /// Returns the search queries of the traces that include data packets.
-    pub fn whose_packets(&self) -> Vec<Who> {
+    pub fn whose_packets(&self) -> Vec<SubscriberQuery> {
         self.retain(|watch| watch.until > Instant::now());
         let watches = lock(&self.watches);
         let with = watches.iter().filter(|watch| watch.packets);
         with.map(|watch| watch.who.clone()).collect()
     }
 
-    fn watch(&self, watch: Watch) -> Option<()> {
+    fn add_trace(&self, watch: ActiveTrace) -> Option<()> {
         self.retain(|watch| watch.until > Instant::now());
         let mut watches = lock(&self.watches);
-        if watches.len() >= WATCHES_MAX {
+        if watches.len() >= ACTIVE_TRACES_MAX {
             return None;
         }
         watches.push(watch);
@@ -179,40 +182,42 @@ impl Tracer {
         Some(())
     }
 
-    fn retain(&self, stays: impl Fn(&Watch) -> bool) {
+    fn retain(&self, stays: impl Fn(&ActiveTrace) -> bool) {
         let mut watches = lock(&self.watches);
         watches.retain(stays);
         self.is_active.store(!watches.is_empty(), Relaxed);
     }
 
     /// Returns whether any trace matches `subject`.
-    pub fn is_watched(&self, subject: &Subject) -> bool {
-        lock(&self.watches).iter().any(|watch| subject.is(&watch.who))
+    pub fn is_watched(&self, subject: &TraceSubject) -> bool {
+        lock(&self.watches)
+            .iter()
+            .any(|watch| subject.matches(&watch.who))
     }
 
     /// Sends an event to every trace that matches `subject`. It never blocks, so a slow reader misses events.
-    pub fn tell(&self, subject: &Subject, line: &TraceEvent) {
-        self.tell_where(line, |watch| subject.is(&watch.who));
+    pub fn tell(&self, subject: &TraceSubject, line: &TraceEvent) {
+        self.send_to_matching(line, |watch| subject.matches(&watch.who));
     }
 
     /// Sends a data packet event to every trace that matches `subject` and includes data packets.
-    pub fn tell_packet(&self, subject: &Subject, line: &TraceEvent) {
-        self.tell_where(line, |watch| watch.packets && subject.is(&watch.who));
+    pub fn tell_packet(&self, subject: &TraceSubject, line: &TraceEvent) {
+        self.send_to_matching(line, |watch| watch.packets && subject.matches(&watch.who));
     }
 
     /// Sends an event to every trace that includes data packets.
     pub fn tell_of_packets(&self, line: &TraceEvent) {
-        self.tell_where(line, |watch| watch.packets);
+        self.send_to_matching(line, |watch| watch.packets);
     }
 
-    fn tell_where(&self, line: &TraceEvent, is_meant: impl Fn(&Watch) -> bool) {
+    fn send_to_matching(&self, line: &TraceEvent, is_meant: impl Fn(&ActiveTrace) -> bool) {
         self.retain(|watch| watch.until > Instant::now());
         for watch in lock(&self.watches).iter().filter(|watch| is_meant(watch)) {
             match watch.member {
                 None => self.deliver(watch.number, line.clone()),
                 Some(member) => {
                     let line = line.clone();
-                    let _ = self.outbox.0.try_send(ForMember {
+                    let _ = self.outbox.0.try_send(RemoteTraceEvent {
                         member,
                         number: watch.number,
                         line,
@@ -230,7 +235,7 @@ impl Tracer {
     }
 
     /// Takes the receiver of the events for other members. Only the first call returns it.
-    pub fn outbox(&self) -> Option<mpsc::Receiver<ForMember>> {
+    pub fn outbox(&self) -> Option<mpsc::Receiver<RemoteTraceEvent>> {
         lock(&self.outbox.1).take()
     }
 }
@@ -244,28 +249,30 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 mod tests {
     use super::*;
 
-    fn who(text: &str) -> Who {
+    fn parse_query(text: &str) -> SubscriberQuery {
         text.parse().expect("somebody")
     }
 
     #[test]
-    fn only_who_is_traced_is_told_and_only_while_somebody_traces() {
+    fn events_reach_only_active_traces_that_match() {
         let tracer = Tracer::default();
-        let ada = Subject {
+        let ada = TraceSubject {
             user: b"ada@isp.example".to_vec(),
-            ..Subject::default()
+            ..TraceSubject::default()
         };
         assert!(!tracer.is_active());
         let (events, mut heard) = mpsc::channel(8);
         let hour = Duration::from_secs(3_600);
-        tracer.begin(1, who("ada"), hour, events).expect("there is room");
-        tracer.begin_for(NodeId::new(2), 9, who("10.0.0.0/8"));
+        tracer
+            .begin(1, parse_query("ada"), hour, events)
+            .expect("there is room");
+        tracer.begin_for(NodeId::new(2), 9, parse_query("10.0.0.0/8"));
         tracer.tell(&ada, &TraceEvent::default());
-        tracer.tell(&Subject::default(), &TraceEvent::default());
+        tracer.tell(&TraceSubject::default(), &TraceEvent::default());
         assert!(heard.try_recv().is_ok() && heard.try_recv().is_err());
-        let lac = Subject {
+        let lac = TraceSubject {
             lac_address: Some([10, 0, 0, 7].into()),
-            ..Subject::default()
+            ..TraceSubject::default()
         };
         tracer.tell(&lac, &TraceEvent::default());
         let mut outbox = tracer.outbox().expect("once");
@@ -279,13 +286,13 @@ mod tests {
     }
 
     #[test]
-    fn there_are_so_many_traces_and_no_more() {
+    fn number_of_active_traces_is_limited() {
         let tracer = Tracer::default();
         let begin = |number| {
             let (events, _) = mpsc::channel(1);
-            tracer.begin(number, who("x"), Duration::from_secs(60), events)
+            tracer.begin(number, parse_query("x"), Duration::from_secs(60), events)
         };
         let begun = (0..100).filter_map(begin).count();
-        assert_eq!(begun, WATCHES_MAX);
+        assert_eq!(begun, ACTIVE_TRACES_MAX);
     }
 }

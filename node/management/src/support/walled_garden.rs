@@ -25,15 +25,15 @@ pub fn denies_by_default(filter: &Filter, subscriber: IpAddr) -> bool {
     };
     let [far, near] = PORTS;
     !hosts.into_iter().any(|host| {
-        filter.passes(Direction::In, &segment((subscriber, near), (host, far), SYN))
+        filter.passes(Direction::In, &tcp_flow((subscriber, near), (host, far), SYN))
             && filter.passes(
                 Direction::Out,
-                &segment((host, far), (subscriber, near), SYN | ACK),
+                &tcp_flow((host, far), (subscriber, near), SYN | ACK),
             )
     })
 }
 
-fn segment(from: (IpAddr, u16), to: (IpAddr, u16), flags: u8) -> Flow {
+fn tcp_flow(from: (IpAddr, u16), to: (IpAddr, u16), flags: u8) -> Flow {
     Flow {
         source: from.0,
         destination: to.0,
@@ -48,13 +48,13 @@ fn segment(from: (IpAddr, u16), to: (IpAddr, u16), flags: u8) -> Flow {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_dataplane::filter::Answer;
+    use holdfast_dataplane::filter::DenyReply;
 
     use super::*;
     use crate::samples::filters::filter;
 
     #[test]
-    fn a_list_of_exceptions_is_a_garden_and_a_list_of_blocks_is_not() {
+    fn allow_list_is_a_walled_garden_but_block_list_is_not() {
         for (rules, is_garden) in [
             (&[][..], false),
             (&["permit both ip from any to 192.0.2.0/24"], true),
@@ -72,7 +72,7 @@ mod tests {
                 false,
             ),
         ] {
-            let filter = filter(rules, Answer::Silence);
+            let filter = filter(rules, DenyReply::Silence);
             assert_eq!(
                 denies_by_default(&filter, [100, 64, 0, 9].into()),
                 is_garden,

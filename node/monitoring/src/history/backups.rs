@@ -11,7 +11,7 @@ const PREFIX: &str = "before-recovery-";
 const CHUNK_BYTES: u64 = 1024 * 1024;
 
 /// Returns the first backup directory that contains the user name, ignoring case.
-pub(super) fn naming(data_dir: &Path, user: &[u8]) -> io::Result<Option<PathBuf>> {
+pub(super) fn find_backup_with_user(data_dir: &Path, user: &[u8]) -> io::Result<Option<PathBuf>> {
     for entry in fs::read_dir(data_dir)? {
         let entry = entry?;
         if !entry.file_name().to_string_lossy().starts_with(PREFIX) || !entry.file_type()?.is_dir() {
@@ -51,14 +51,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_backup_that_names_the_user_is_reported() {
+    fn only_a_backup_that_contains_the_user_name_is_reported() {
         let directory = tempfile::tempdir().unwrap();
         let backup = directory.path().join("before-recovery-1");
         fs::create_dir(&backup).unwrap();
         let bytes = [&vec![0; CHUNK_BYTES as usize - 2][..], b"J\xfcrgen"].concat();
         fs::write(backup.join("segment-1"), bytes).unwrap();
         fs::write(directory.path().join("segment-1"), "ada").unwrap();
-        assert_eq!(naming(directory.path(), b"j\xfcrgen").unwrap(), Some(backup));
-        assert_eq!(naming(directory.path(), b"ada").unwrap(), None);
+        assert_eq!(
+            find_backup_with_user(directory.path(), b"j\xfcrgen").unwrap(),
+            Some(backup)
+        );
+        assert_eq!(find_backup_with_user(directory.path(), b"ada").unwrap(), None);
     }
 }

@@ -19,7 +19,7 @@ use std::time::Duration;
 use holdfast_cluster::limits::{ADDRESS_REST_MS, TABLE_TIME_STEP_MS};
 use holdfast_cluster::replica::Replica;
 use holdfast_io::clock;
-use holdfast_runtime::table::Common;
+use holdfast_runtime::table::RuntimeHandles;
 use holdfast_telemetry::throttled;
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
@@ -32,7 +32,7 @@ const FILE: &str = "compaction-due";
 /// The time between two rounds.
 const INTERVAL: Duration = Duration::from_secs(24 * 3600);
 /// How often the progress is checked. It also limits how many snapshots a series of `forget` commands causes.
-const POLL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of user names to erase in one round. Above it, the last users of all free addresses are
 /// erased.
 const NAMES_MAX: usize = 10_000;
@@ -57,7 +57,7 @@ struct State {
 
 #[derive(Clone, Debug, Default)]
 struct Round {
-    stage: Stage,
+    stage: RoundPhase,
     /// The user names to erase, in lower case.
     names: Arc<BTreeSet<Vec<u8>>>,
     /// Added to the age of each free address, because table time does not advance while a node is stopped.
@@ -66,7 +66,7 @@ struct Round {
 
 /// What the next compaction waits for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Stage {
+enum RoundPhase {
     #[default]
     Start,
     /// Waits for the table time `until_ms`, when the hold-down has ended for all addresses that were free at
@@ -120,21 +120,21 @@ impl Compaction {
     }
 
     /// Runs the rounds until the session table's thread has ended.
-    pub(super) async fn run(self: Arc<Self>, common: Common) {
+    pub(super) async fn run(self: Arc<Self>, common: RuntimeHandles) {
         while !common.table.published().stopped() {
             // Locking may wait for the disk.
             let this = self.clone();
             let Ok(Some((number, round))) = spawn_blocking(move || this.current(clock::unix())).await else {
-                let _ = timeout(POLL, self.requested.notified()).await;
+                let _ = timeout(POLL_INTERVAL, self.requested.notified()).await;
                 continue;
             };
             let keep = common.config.load().history.keep();
             if let Some(stage) = common.table.steer(move |replica| round.step(replica, keep)).await {
                 let this = self.clone();
                 // A panic has been reported already, and the step is repeated.
-                let _ = spawn_blocking(move || this.reached(number, stage)).await;
+                let _ = spawn_blocking(move || this.record_progress(number, stage)).await;
             }
-            sleep(POLL).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -152,12 +152,12 @@ impl Compaction {
     }
 
     /// Records the progress of a round, unless `forget` has started another meanwhile.
-    fn reached(&self, number: u64, stage: Stage) {
+    fn record_progress(&self, number: u64, stage: RoundPhase) {
         let mut state = self.state();
         if state.started != number {
             return;
         }
-        if stage == Stage::Done {
+        if stage == RoundPhase::Done {
             state.round = None;
             schedule(&self.file, state.due);
             tracing::info!(target: LOG_TARGET, "ended sessions were erased from the session table's files");
@@ -176,7 +176,7 @@ impl State {
     fn start_round(&mut self) -> &mut Round {
         self.started += 1;
         let round = self.round.get_or_insert_default();
-        round.stage = Stage::Start;
+        round.stage = RoundPhase::Start;
         round
     }
 }
@@ -184,24 +184,26 @@ impl State {
 impl Round {
     /// Compacts if the current phase has finished waiting, and returns the next phase. `keep` is
     /// `[history] days`.
-    fn step(&self, replica: &mut Replica, keep: Duration) -> Stage {
+    fn step(&self, replica: &mut Replica, keep: Duration) -> RoundPhase {
         if replica.is_compacting() {
             return self.stage;
         }
         let table = replica.table();
         let is_delivered = |owed| table.outbox().next().is_none_or(|oldest| oldest.sequence >= owed);
         let next = match self.stage {
-            Stage::Start => Stage::Hold {
+            RoundPhase::Start => RoundPhase::Hold {
                 // One step longer than the hold-down, to cover a session whose end this node has not applied
                 // yet.
                 until_ms: table.now_ms() + ADDRESS_REST_MS + 2 * TABLE_TIME_STEP_MS,
                 owed: table.next_owed(),
             },
-            Stage::Hold { until_ms, .. } if table.now_ms() < until_ms => return self.stage,
-            Stage::Hold { owed, .. } | Stage::Accounting { owed } if is_delivered(owed) => Stage::Last,
-            Stage::Hold { owed, .. } => Stage::Accounting { owed },
-            Stage::Accounting { .. } => return self.stage,
-            Stage::Last | Stage::Done => return Stage::Done,
+            RoundPhase::Hold { until_ms, .. } if table.now_ms() < until_ms => return self.stage,
+            RoundPhase::Hold { owed, .. } | RoundPhase::Accounting { owed } if is_delivered(owed) => {
+                RoundPhase::Last
+            }
+            RoundPhase::Hold { owed, .. } => RoundPhase::Accounting { owed },
+            RoundPhase::Accounting { .. } => return self.stage,
+            RoundPhase::Last | RoundPhase::Done => return RoundPhase::Done,
         };
         let is_forgotten = |user: &[u8]| self.names.contains(&user.to_ascii_lowercase());
         replica.compact(|user, age| age.saturating_add(self.overdue) >= keep || is_forgotten(user));
@@ -249,14 +251,14 @@ mod tests {
     }
 
     #[test]
-    fn a_forget_outlives_restarts_until_its_own_round_is_done() {
+    fn forget_request_survives_restarts_until_its_round_is_done() {
         let directory = tempfile::tempdir().unwrap();
         let after_restart = || Compaction::load(directory.path(), NOW).current(NOW);
         let compaction = Compaction::load(directory.path(), NOW);
         compaction.forget(b"Ada").unwrap();
         let (first, _) = compaction.current(NOW).unwrap();
         compaction.forget(b"j\xfcrgen").unwrap();
-        compaction.reached(first, Stage::Done);
+        compaction.record_progress(first, RoundPhase::Done);
         assert_eq!(
             after_restart().unwrap().1.overdue,
             NOW,
@@ -264,12 +266,12 @@ mod tests {
         );
         let (second, round) = compaction.current(NOW).unwrap();
         assert!(round.names.iter().eq([&b"ada"[..], b"j\xfcrgen"]));
-        compaction.reached(second, Stage::Done);
+        compaction.record_progress(second, RoundPhase::Done);
         assert!(compaction.current(NOW).is_none() && after_restart().is_none());
     }
 
     #[test]
-    fn a_round_compacts_at_once_and_again_when_addresses_are_off_hold() {
+    fn round_compacts_immediately_and_again_after_the_hold_down() {
         let config = ReplicaConfig::single(NodeId::new(1), 1);
         let (mut replica, _) = Replica::open(config, MemoryLog::new()).unwrap();
         let (mut round, mut snapshots_ms) = (Round::default(), Vec::new());
@@ -283,6 +285,6 @@ mod tests {
                 }
             }
         }
-        assert_eq!((round.stage, snapshots_ms), (Stage::Done, vec![0, 33_000]));
+        assert_eq!((round.stage, snapshots_ms), (RoundPhase::Done, vec![0, 33_000]));
     }
 }

@@ -1,6 +1,6 @@
 //! Stores the call history in a directory of numbered files, and appends to the last one.
 //!
-//! A file consists of [`MARK`] and then records. Each record has a 2-byte length and a 4-byte CRC-32C, both
+//! A file consists of [`FILE_MAGIC`] and then records. Each record has a 2-byte length and a 4-byte CRC-32C, both
 //! little-endian, followed by its data. A crash leaves at most a torn last record, which the next start truncates. The
 //! files are not synced, so a power failure loses what the kernel has not written yet.
 
@@ -16,12 +16,12 @@ use prost::bytes::Bytes;
 use super::Record;
 
 /// The first bytes of every file. The digit is the format version.
-pub(super) const MARK: &[u8; 8] = b"HFHIST 1";
-pub(super) const HEAD: usize = 6;
+pub(super) const FILE_MAGIC: &[u8; 8] = b"HFHIST 1";
+pub(super) const RECORD_HEADER_BYTES: usize = 6;
 /// The extension of the temporary file that is used to rewrite a file.
-const UNFINISHED: &str = "new";
+const TEMP_EXTENSION: &str = "new";
 /// The file size at which a new file is started.
-const FILE_MAX: u64 = 16 * 1024 * 1024;
+const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 /// The longest time span that one file covers, so that expired records are deleted on time.
 const DAY_MS: u64 = 24 * 3600 * 1000;
 /// An expired record may stay in its file for this long, so that the file is not rewritten for each one.
@@ -29,14 +29,14 @@ const EXPIRY_DELAY_MS: u64 = 30 * 60 * 1000;
 
 /// The retention limits of the history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Limits {
+pub struct Retention {
     /// How long records are kept. Zero disables the history.
     pub keep: Duration,
     /// The maximum total size of the files, in bytes.
     pub size: u64,
 }
 
-impl Limits {
+impl Retention {
     /// Records of calls that ended before this time have expired. Both times are milliseconds since 1970.
     pub fn expired_before(&self, now_ms: u64) -> u64 {
         now_ms.saturating_sub(self.keep.as_millis() as u64)
@@ -45,7 +45,7 @@ impl Limits {
 
 /// Write access to the history files.
 #[derive(Debug)]
-pub struct Disk {
+pub struct HistoryFiles {
     folder: PathBuf,
     file: File,
     number: u64,
@@ -57,11 +57,11 @@ pub struct Disk {
     oldest_ms: BTreeMap<u64, Option<u64>>,
 }
 
-impl Disk {
+impl HistoryFiles {
     /// Opens or creates the history directory, and prepares to append to its last file.
     pub fn open(folder: &Path) -> io::Result<Self> {
         fs::create_dir_all(folder)?;
-        remove_unfinished(folder)?;
+        remove_temp_files(folder)?;
         let number = files(folder)?.last().map_or(1, |(number, _)| *number);
         let mut disk = Self {
             folder: folder.to_owned(),
@@ -80,14 +80,14 @@ impl Disk {
         self.file = open_to_append(&self.folder, self.number)?;
         let there = fs::read(path(&self.folder, self.number))?;
         let (records, valid) = records(&there);
-        let times = records.iter().map(|record| over_ms(record));
+        let times = records.iter().map(|record| decode_end_time_ms(record));
         self.begun_ms = times.clone().next();
         self.oldest_ms.insert(self.number, times.min());
         self.file.set_len(valid as u64)?;
         if valid == 0 {
-            self.file.write_all(MARK)?;
+            self.file.write_all(FILE_MAGIC)?;
         }
-        self.octets = valid.max(MARK.len()) as u64;
+        self.octets = valid.max(FILE_MAGIC.len()) as u64;
         Ok(())
     }
 
@@ -95,7 +95,9 @@ impl Disk {
     pub fn append(&mut self, mut records: &[Record]) -> io::Result<()> {
         while let Some(first) = records.first() {
             let is_near = |record: &Record, begun_ms: u64| record.over_ms.abs_diff(begun_ms) <= DAY_MS;
-            if self.octets >= FILE_MAX || self.begun_ms.is_some_and(|begun_ms| !is_near(first, begun_ms)) {
+            if self.octets >= FILE_BYTES_MAX
+                || self.begun_ms.is_some_and(|begun_ms| !is_near(first, begun_ms))
+            {
                 self.number += 1;
                 self.resume()?;
             }
@@ -117,7 +119,7 @@ impl Disk {
 
     /// Deletes expired records, and deletes the oldest files until the total size is within the limit. Expiry
     /// uses the records' own timestamps, because copying a data directory changes the files' timestamps.
-    pub fn prune(&mut self, limits: Limits, now_ms: u64) -> io::Result<()> {
+    pub fn prune(&mut self, limits: Retention, now_ms: u64) -> io::Result<()> {
         let expired_before = limits.expired_before(now_ms);
         let files = files(&self.folder)?;
         let mut left: u64 = files.iter().map(|(_, octets)| octets).sum();
@@ -152,7 +154,7 @@ impl Disk {
     fn rewrite(&mut self, number: u64, keeps: impl Fn(&mut Record) -> bool) -> io::Result<u64> {
         let path = path(&self.folder, number);
         let old = fs::read(&path)?;
-        let (mut new, mut deleted, mut oldest_ms) = (MARK.to_vec(), 0, None);
+        let (mut new, mut deleted, mut oldest_ms) = (FILE_MAGIC.to_vec(), 0, None);
         for octets in records(&old).0 {
             let Ok(original) = Record::decode(octets) else {
                 continue;
@@ -193,12 +195,20 @@ impl Disk {
         if let Some(known) = self.oldest_ms.get(&number) {
             return Ok(*known);
         }
-        let (mut start, longest) = (Vec::new(), MARK.len() + HEAD + usize::from(u16::MAX));
+        let (mut start, longest) = (
+            Vec::new(),
+            FILE_MAGIC.len() + RECORD_HEADER_BYTES + usize::from(u16::MAX),
+        );
         File::open(path(&self.folder, number))?
             .take(longest as u64)
             .read_to_end(&mut start)?;
         // A file without a readable first record is useless, and is treated as expired.
-        let first_ms = Some(records(&start).0.first().map_or(0, |record| over_ms(record)));
+        let first_ms = Some(
+            records(&start)
+                .0
+                .first()
+                .map_or(0, |record| decode_end_time_ms(record)),
+        );
         self.oldest_ms.insert(number, first_ms);
         Ok(first_ms)
     }
@@ -235,7 +245,7 @@ fn open_to_append(folder: &Path, number: u64) -> io::Result<File> {
 
 /// Replaces a file atomically, and durably: a power cut must not bring deleted records back.
 fn replace(path: &Path, octets: &[u8]) -> io::Result<()> {
-    let new = path.with_extension(UNFINISHED);
+    let new = path.with_extension(TEMP_EXTENSION);
     let mut file = File::create(&new)?;
     if let Err(error) = file.write_all(octets).and_then(|()| file.sync_data()) {
         // The disk is probably full. Report the write error, which is more informative.
@@ -248,7 +258,7 @@ fn replace(path: &Path, octets: &[u8]) -> io::Result<()> {
 }
 
 /// Returns the end time of an encoded record, or 0 if it cannot be decoded.
-fn over_ms(octets: &[u8]) -> u64 {
+fn decode_end_time_ms(octets: &[u8]) -> u64 {
     Record::decode(octets).map_or(0, |record| record.over_ms)
 }
 
@@ -268,12 +278,15 @@ fn frame(body: &[u8]) -> Vec<u8> {
 
 /// Returns the encoded records of a file up to the first damaged one, and the length of that intact part.
 fn records(text: &[u8]) -> (Vec<&[u8]>, usize) {
-    let Some(rest) = text.strip_prefix(MARK) else {
+    let Some(rest) = text.strip_prefix(FILE_MAGIC) else {
         return (Vec::new(), 0);
     };
     let records: Vec<_> = frames(rest).map_while(body).collect();
-    let length = records.iter().map(|body| HEAD + body.len()).sum::<usize>();
-    (records, MARK.len() + length)
+    let length = records
+        .iter()
+        .map(|body| RECORD_HEADER_BYTES + body.len())
+        .sum::<usize>();
+    (records, FILE_MAGIC.len() + length)
 }
 
 /// Splits bytes that start at a record boundary into records, including their headers. Only [`body`] verifies
@@ -281,13 +294,13 @@ fn records(text: &[u8]) -> (Vec<&[u8]>, usize) {
 pub(super) fn frames(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let length = usize::from(u16::from_le_bytes(*rest.first_chunk()?));
-        rest.split_off(..HEAD + length)
+        rest.split_off(..RECORD_HEADER_BYTES + length)
     })
 }
 
 /// The data of a record, unless it is damaged.
 pub(super) fn body(frame: &[u8]) -> Option<&[u8]> {
-    let (&[_, _, a, b, c, d], body) = frame.split_first_chunk::<HEAD>()?;
+    let (&[_, _, a, b, c, d], body) = frame.split_first_chunk::<RECORD_HEADER_BYTES>()?;
     (crc32c::crc32c(body) == u32::from_le_bytes([a, b, c, d])).then_some(body)
 }
 
@@ -300,10 +313,13 @@ pub fn clear(folder: &Path) -> io::Result<()> {
 }
 
 /// Removes the temporary files of rewrites that a crash or a full disk has interrupted.
-fn remove_unfinished(folder: &Path) -> io::Result<()> {
+fn remove_temp_files(folder: &Path) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let path = entry?.path();
-        if path.extension().is_some_and(|extension| extension == UNFINISHED) {
+        if path
+            .extension()
+            .is_some_and(|extension| extension == TEMP_EXTENSION)
+        {
             fs::remove_file(path)?;
         }
     }
@@ -355,10 +371,10 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_comes_first_after_a_restart_and_a_torn_end_too() {
+    fn records_are_read_newest_first_after_a_restart_with_a_torn_record() {
         let folder = tempfile::tempdir().expect("a folder");
         let folder = folder.path().join("history");
-        let mut disk = Disk::open(&folder).expect("a new one");
+        let mut disk = HistoryFiles::open(&folder).expect("a new one");
         disk.append(&[record(1, "ada"), record(2, "ben")]).expect("room");
         disk.append(&[record(2 * DAY_MS, "cyd")]).expect("room");
         assert_eq!(
@@ -371,12 +387,12 @@ mod tests {
         let mut torn = fs::read(&last).expect("there");
         torn.extend([9, 0, 1, 2]);
         fs::write(&last, torn).expect("room");
-        let mut disk = Disk::open(&folder).expect("what is torn is cut off");
+        let mut disk = HistoryFiles::open(&folder).expect("what is torn is cut off");
         disk.append(&[record(2 * DAY_MS + 1, "dan")]).expect("room");
         assert_eq!(users(&folder), ["dan", "cyd", "ben", "ada"]);
     }
 
-    const WEEK: Limits = Limits {
+    const WEEK: Retention = Retention {
         keep: Duration::from_millis(7 * DAY_MS),
         size: u64::MAX,
     };
@@ -391,18 +407,18 @@ mod tests {
     }
 
     #[test]
-    fn expired_records_leave_every_file_including_the_one_in_use() {
+    fn expired_records_are_deleted_from_all_files_including_the_open_one() {
         let folder = tempfile::tempdir().expect("a folder");
         let folder = folder.path();
         let calls = [(2, "ada"), (3, "ben"), (6, "cyd"), (7, "dan")];
-        let mut disk = Disk::open(folder).expect("a new one");
+        let mut disk = HistoryFiles::open(folder).expect("a new one");
         disk.append(&calls.map(|(half_days, user)| record(half_days * DAY_MS / 2, user)))
             .expect("room");
         for (half_days, user) in calls {
             let expiry_ms = half_days * DAY_MS / 2 + 7 * DAY_MS;
             disk.prune(WEEK, expiry_ms).expect("nothing to do");
             assert!(is_on_disk(folder, user), "{user}");
-            disk = Disk::open(folder).expect("after a restart");
+            disk = HistoryFiles::open(folder).expect("after a restart");
             disk.prune(WEEK, expiry_ms + EXPIRY_DELAY_MS + 1).expect("room");
             assert!(!is_on_disk(folder, user), "{user}");
         }
@@ -411,35 +427,35 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_was_wrong_does_not_keep_other_records() {
+    fn record_with_a_future_timestamp_does_not_block_expiry() {
         let folder = tempfile::tempdir().expect("a folder");
-        let mut disk = Disk::open(folder.path()).expect("a new one");
+        let mut disk = HistoryFiles::open(folder.path()).expect("a new one");
         let calls = [(900, "ada"), (1, "ben"), (9, "cyd")];
         disk.append(&calls.map(|(day, user)| record(day * DAY_MS, user)))
             .expect("room");
-        Disk::open(folder.path())
+        HistoryFiles::open(folder.path())
             .and_then(|mut disk| disk.prune(WEEK, 9 * DAY_MS))
             .expect("room");
         assert_eq!(users(folder.path()), ["cyd", "ada"]);
     }
 
     #[test]
-    fn a_forgotten_user_leaves_damaged_files_too_and_the_oldest_files_make_room() {
+    fn forget_cleans_damaged_files_and_size_limit_deletes_oldest_files() {
         let folder = tempfile::tempdir().expect("a folder");
         let folder = folder.path();
-        let mut disk = Disk::open(folder).expect("a new one");
+        let mut disk = HistoryFiles::open(folder).expect("a new one");
         for day in 0..5 {
             disk.append(&["ben", "ada"].map(|user| record(day * (DAY_MS + 1), user)))
                 .expect("room");
         }
         let mut damaged = fs::read(path(folder, 1)).expect("there");
-        damaged[MARK.len() + framed(&record(0, "ben")).len() + 2] ^= 1;
+        damaged[FILE_MAGIC.len() + framed(&record(0, "ben")).len() + 2] ^= 1;
         fs::write(path(folder, 1), damaged).expect("room");
         assert_eq!(disk.retain(|record| record.user != b"ada").expect("room"), 4);
         assert!(!is_on_disk(folder, "ada"));
         disk.append(&[record(5 * DAY_MS, "cyd")]).expect("it goes on");
         assert_eq!(users(folder).len(), 6);
-        disk.prune(Limits { size: 1, ..WEEK }, 0).expect("some go");
+        disk.prune(Retention { size: 1, ..WEEK }, 0).expect("some go");
         assert_eq!(users(folder), ["cyd", "ben"], "the last file is in use");
     }
 }

@@ -12,12 +12,12 @@ use std::ops::{ControlFlow, Range};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use holdfast_management::support::{BlockTerms, BlockTermsBuilder, Sieve};
+use holdfast_management::support::{BlockTerms, BlockTermsBuilder, RecordPrefilter};
 use prost::Message;
 use prost::bytes::Bytes;
 
 use super::Record;
-use super::disk::{self, HEAD, MARK};
+use super::disk::{self, FILE_MAGIC, RECORD_HEADER_BYTES};
 
 /// The memory limit for search terms, which take about 12 % of the size of the files. Above the limit, the
 /// oldest files have no terms, and every search reads them.
@@ -51,7 +51,7 @@ struct IndexedFile {
     length: u64,
     /// The offset and header of the last record, used to detect a rewrite. An inode may be reused, but
     /// deleting any record moves the last one.
-    last: Option<(u64, [u8; HEAD])>,
+    last: Option<(u64, [u8; RECORD_HEADER_BYTES])>,
     blocks: Vec<Block>,
 }
 
@@ -78,12 +78,12 @@ impl Index {
         (sizes.clone().sum(), sizes.clone().any(|bytes| bytes == 0))
     }
 
-    /// Passes records to `take`, newest first, until it returns `Break`. Reads only the blocks that
+    /// Passes records to `take`, newest first, until it returns `LinkFailure`. Reads only the blocks that
     /// `is_wanted` selects, and decodes only the records that pass the prefilter `sieve`.
     pub fn read(
         &mut self,
         mut is_wanted: impl FnMut(&Block) -> bool,
-        mut sieve: Sieve,
+        mut sieve: RecordPrefilter,
         mut take: impl FnMut(&Record) -> ControlFlow<()>,
     ) -> io::Result<()> {
         let files = BTreeMap::from_iter(disk::files(&self.folder)?);
@@ -117,7 +117,7 @@ impl Index {
 
 fn decode(
     block: &[u8],
-    sieve: &mut Sieve,
+    sieve: &mut RecordPrefilter,
     take: &mut impl FnMut(&Record) -> ControlFlow<()>,
 ) -> ControlFlow<()> {
     let (block, mut record) = (Bytes::copy_from_slice(block), Record::default());
@@ -135,16 +135,16 @@ impl IndexedFile {
     /// Indexes what has changed in the file.
     fn update(&mut self, file: &File) -> io::Result<()> {
         let metadata = file.metadata()?;
-        let is_there = |(at, head): (u64, [u8; HEAD])| has_at(file, at, head);
+        let is_there = |(at, head): (u64, [u8; RECORD_HEADER_BYTES])| has_bytes_at(file, at, head);
         if metadata.ino() != self.inode || !self.last.is_none_or(is_there) {
             *self = Self::default();
         }
-        if metadata.len() != self.length && has_at(file, 0, *MARK) {
+        if metadata.len() != self.length && has_bytes_at(file, 0, *FILE_MAGIC) {
             // The last block may not be full.
             let start = self
                 .blocks
                 .last()
-                .map_or(MARK.len() as u64, |block| block.bytes.start);
+                .map_or(FILE_MAGIC.len() as u64, |block| block.bytes.start);
             let (mut tail, mut file) = (Vec::new(), file);
             file.seek(SeekFrom::Start(start))?;
             file.read_to_end(&mut tail)?;
@@ -157,8 +157,11 @@ impl IndexedFile {
 
     /// Adds the records that begin at `start`, up to the first damaged one.
     fn append(&mut self, start: u64, tail: &Bytes) {
-        let (mut block, mut terms, mut record) =
-            (Block::at(start), BlockTermsBuilder::default(), Record::default());
+        let (mut block, mut terms, mut record) = (
+            Block::starting_at(start),
+            BlockTermsBuilder::default(),
+            Record::default(),
+        );
         for (frame, body) in disk::frames(tail).map_while(|frame| Some((frame, disk::body(frame)?))) {
             self.last = frame.first_chunk().map(|head| (block.bytes.end, *head));
             block.bytes.end += frame.len() as u64;
@@ -168,19 +171,19 @@ impl IndexedFile {
                 terms.add(&record.identity());
             }
             if block.bytes.end - block.bytes.start >= BLOCK_BYTES {
-                let next = Block::at(block.bytes.end);
-                self.blocks.push(block.with(take(&mut terms)));
+                let next = Block::starting_at(block.bytes.end);
+                self.blocks.push(block.with_terms(take(&mut terms)));
                 block = next;
             }
         }
         if !block.bytes.is_empty() {
-            self.blocks.push(block.with(terms));
+            self.blocks.push(block.with_terms(terms));
         }
     }
 }
 
 impl Block {
-    fn at(start: u64) -> Self {
+    fn starting_at(start: u64) -> Self {
         Self {
             oldest_ms: u64::MAX,
             newest_ms: 0,
@@ -196,13 +199,13 @@ impl Block {
         self.has_turned_away |= record.is_lac_turned_away();
     }
 
-    fn with(self, terms: BlockTermsBuilder) -> Self {
+    fn with_terms(self, terms: BlockTermsBuilder) -> Self {
         let terms = terms.build();
         Self { terms, ..self }
     }
 }
 
-fn has_at<const N: usize>(file: &File, at: u64, expected: [u8; N]) -> bool {
+fn has_bytes_at<const N: usize>(file: &File, at: u64, expected: [u8; N]) -> bool {
     let mut there = [0; N];
     file.read_exact_at(&mut there, at).is_ok() && there == expected
 }
@@ -213,7 +216,7 @@ mod tests {
 
     use holdfast_management::support::Term;
 
-    use super::super::Disk;
+    use super::super::HistoryFiles;
     use super::*;
 
     fn calls(numbers: Range<u64>) -> Vec<Record> {
@@ -234,13 +237,15 @@ mod tests {
             ControlFlow::Continue(())
         };
         let is_wanted = |block: &Block| block.terms.may_contain(&[Term::name(&user)]);
-        index.read(is_wanted, Sieve::default(), take).expect("readable");
+        index
+            .read(is_wanted, RecordPrefilter::default(), take)
+            .expect("readable");
         (times, read)
     }
 
-    fn history(count: u64) -> (tempfile::TempDir, Disk, Index) {
+    fn history(count: u64) -> (tempfile::TempDir, HistoryFiles, Index) {
         let folder = tempfile::tempdir().expect("a directory");
-        let mut disk = Disk::open(folder.path()).expect("a new history");
+        let mut disk = HistoryFiles::open(folder.path()).expect("a new history");
         disk.append(&calls(0..count)).expect("room");
         let index = Index::new(folder.path().into());
         (folder, disk, index)
@@ -273,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_that_is_half_written_is_found_once_it_is_whole() {
+    fn partly_written_record_is_found_once_it_is_complete() {
         let (folder, _disk, mut index) = history(3);
         let file = disk::path(folder.path(), 1);
         let whole = fs::read(&file).expect("there");

@@ -2,10 +2,10 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use holdfast_aaa::prefixes::of_row;
+use holdfast_aaa::prefixes::prefixes_of_row;
 use holdfast_cluster::records::{Reason, SessionRow, Why};
 use holdfast_lns::rows::session_kind::SessionKind;
-use holdfast_management::support::{Identity, LineIds, disconnect_reasons};
+use holdfast_management::support::{CallIdentity, LineIds, disconnect_reasons};
 use holdfast_runtime::table::forwarding::{address, route_sync};
 use holdfast_runtime::traffic::Totals;
 use ipnet::{IpNet, Ipv6Net};
@@ -82,7 +82,7 @@ impl Record {
             .filter(|ppp| ppp.opened().is_some() || ppp.is_open());
         let unnamed = reason.map_or(&[][..], |reason| &reason.user);
         let [link_prefix, delegated_prefix] =
-            of_row(row).map(|net| net.map_or_else(Vec::new, |net| octets_of_net(net.into())));
+            prefixes_of_row(row).map(|net| net.map_or_else(Vec::new, |net| octets_of_net(net.into())));
         let (kind, line) = (SessionKind::of(row), LineIds::of(row));
         Self {
             circuit_id: line.circuit_id.to_vec(),
@@ -95,7 +95,7 @@ impl Record {
             address: address(row).map_or_else(Vec::new, |address| address.octets().to_vec()),
             link_prefix,
             delegated_prefix,
-            routes: route_sync::framed(row).map(octets_of_net).collect(),
+            routes: route_sync::framed_routes(row).map(octets_of_net).collect(),
             session: row.acct_session_id.clone(),
             is_line: kind.site().is_some(),
             mru: ppp.map_or(0, |ppp| ppp.peer_mru),
@@ -140,10 +140,10 @@ impl Record {
     }
 
     /// Returns the fields by which the record can be searched.
-    pub fn identity(&self) -> Identity<'_> {
+    pub fn identity(&self) -> CallIdentity<'_> {
         let [lac, own] = [self.lac_address(), ip(&self.address)].map(|address| address.map(IpNet::from));
         let [link, delegated] = self.prefixes().map(|prefix| prefix.map(IpNet::V6));
-        Identity {
+        CallIdentity {
             user: &self.user,
             site: &self.site,
             line: self.line(),
@@ -164,7 +164,7 @@ impl Record {
     /// Returns whether this record describes a LAC whose tunnel was rejected.
     pub fn is_lac_turned_away(&self) -> bool {
         matches!(self.why(), Why::LacUnknown | Why::LacSecret)
-            || (self.session.is_empty() && self.detail.starts_with(holdfast_lns::reason::NO_TUNNEL))
+            || (self.session.is_empty() && self.detail.starts_with(holdfast_lns::reason::TUNNEL_SETUP_FAILED))
     }
 
     /// Whether the subscriber was online.

@@ -22,13 +22,13 @@ const LACS_MAX: usize = 4_096;
 
 /// Hashes of the refusals that were recorded in this period.
 #[derive(Debug, Default)]
-pub struct Recent {
+pub struct RecentRefusals {
     since_ms: u64,
     detailed: HashSet<u64>,
     lacs: HashSet<u64>,
 }
 
-impl Recent {
+impl RecentRefusals {
     /// Whether the refusal is to be recorded.
     pub fn is_new(&mut self, now_ms: u64, record: &Record) -> bool {
         if now_ms.abs_diff(self.since_ms) >= PERIOD_MS {
@@ -85,7 +85,7 @@ pub fn explain_pseudowires(config: &Config, index: &CircuitIndex, record: &Recor
         // The host name is wrong, or could not be read.
         (None, None) => {
             let lac = wire.lac.as_ref().and_then(|name| config.lac_named(name));
-            lac.is_some_and(|lac| !lac.addresses.is_empty() && lac.is_at(peer))
+            lac.is_some_and(|lac| !lac.addresses.is_empty() && lac.matches_address(peer))
         }
     };
     for wire in waiting.filter(is_of_peer) {
@@ -99,7 +99,7 @@ mod tests {
 
     #[test]
     fn each_line_is_recorded_once_in_a_period_up_to_the_limit() {
-        let mut recent = Recent::default();
+        let mut recent = RecentRefusals::default();
         let call = |line: usize| Record {
             calling_number: line.to_string().into(),
             ..Record::default()

@@ -5,16 +5,18 @@ use std::io;
 use std::ops::ControlFlow::{Break, Continue};
 use std::path::Path;
 
-use holdfast_management::support::{Key, Match, Sieve, Term, Who, is_same_user};
+use holdfast_management::support::{
+    MatchQuality, RecordPrefilter, SubscriberKey, SubscriberQuery, Term, is_same_user,
+};
 use tokio::sync::OwnedMutexGuard;
 
 use super::index::{Block, Index};
 use super::{Record, disk};
 
 /// Calls that end within this time of each other are attributed to the same outage.
-const TOGETHER_MS: u64 = 60_000;
+const SAME_OUTAGE_WINDOW_MS: u64 = 60_000;
 /// A rejected LAC is reported for this long.
-const LATELY_MS: u64 = 3_600_000;
+const REJECTED_LAC_WINDOW_MS: u64 = 3_600_000;
 /// The maximum number of rejected LACs to report.
 const LACS_MAX: usize = 5;
 /// A search ends when it has found more subscribers than this.
@@ -28,7 +30,7 @@ pub struct Matches {
     /// The number of matching calls that are not in `records`.
     pub more: u64,
     /// The newest call of each subscriber, for at most [`SUBSCRIBERS_MAX`] of them.
-    pub subscribers: BTreeMap<Key, Record>,
+    pub subscribers: BTreeMap<SubscriberKey, Record>,
     /// Whether `subscribers` reached its limit. If so, `more` is a lower bound.
     pub has_more_subscribers: bool,
 }
@@ -62,7 +64,12 @@ pub struct Reader {
 
 impl Reader {
     /// Finds the calls whose match quality is exactly `quality`, and returns the newest `limit` of them.
-    pub fn matching(&mut self, who: &Who, quality: Match, limit: usize) -> io::Result<Matches> {
+    pub fn matching(
+        &mut self,
+        who: &SubscriberQuery,
+        quality: MatchQuality,
+        limit: usize,
+    ) -> io::Result<Matches> {
         let (lookup, kept_from_ms, mut matches) =
             (who.lookup(quality), self.kept_from_ms, Matches::default());
         let take = |record: &Record| {
@@ -96,8 +103,11 @@ impl Reader {
             }
         };
         if line.is_known() {
-            self.index
-                .read(|block| block.terms.may_contain(&terms), Sieve::default(), take)?;
+            self.index.read(
+                |block| block.terms.may_contain(&terms),
+                RecordPrefilter::default(),
+                take,
+            )?;
         }
         Ok(later)
     }
@@ -106,8 +116,8 @@ impl Reader {
     /// `with` itself.
     pub fn together(&mut self, with: &Record) -> io::Result<u64> {
         let (from_ms, until_ms) = (
-            with.over_ms.saturating_sub(TOGETHER_MS),
-            with.over_ms.saturating_add(TOGETHER_MS),
+            with.over_ms.saturating_sub(SAME_OUTAGE_WINDOW_MS),
+            with.over_ms.saturating_add(SAME_OUTAGE_WINDOW_MS),
         );
         let is_same = |record: &Record| {
             record.why == with.why
@@ -117,19 +127,23 @@ impl Reader {
         };
         let is_near = |block: &Block| block.oldest_ms <= until_ms && block.newest_ms >= from_ms;
         let mut count = 0;
-        self.index.read(is_near, Sieve::of(&with.lac), |record| {
-            count += u64::from((from_ms..=until_ms).contains(&record.over_ms) && is_same(record));
-            Continue(())
-        })?;
+        self.index
+            .read(is_near, RecordPrefilter::of(&with.lac), |record| {
+                count += u64::from((from_ms..=until_ms).contains(&record.over_ms) && is_same(record));
+                Continue(())
+            })?;
         Ok(count)
     }
 
     /// Returns one record for each LAC whose tunnel was rejected recently, newest first.
     pub fn turned_away(&mut self) -> io::Result<Vec<Record>> {
-        let from_ms = self.now_ms.saturating_sub(LATELY_MS).max(self.kept_from_ms);
+        let from_ms = self
+            .now_ms
+            .saturating_sub(REJECTED_LAC_WINDOW_MS)
+            .max(self.kept_from_ms);
         let is_wanted = |block: &Block| block.has_turned_away && block.newest_ms >= from_ms;
         let mut lacs = Vec::new();
-        self.index.read(is_wanted, Sieve::default(), |record| {
+        self.index.read(is_wanted, RecordPrefilter::default(), |record| {
             let is_known =
                 |known: &Record| (&known.lac_address, &known.lac) == (&record.lac_address, &record.lac);
             if record.is_lac_turned_away() && record.over_ms >= from_ms && !lacs.iter().any(is_known) {
@@ -151,10 +165,11 @@ impl Reader {
             of_blocks.push(block.oldest_ms);
             !kept.contains(&block.oldest_ms) && kept.contains(&block.newest_ms)
         };
-        self.index.read(is_partly_expired, Sieve::default(), |record| {
-            of_records.push(record.over_ms);
-            Continue(())
-        })?;
+        self.index
+            .read(is_partly_expired, RecordPrefilter::default(), |record| {
+                of_records.push(record.over_ms);
+                Continue(())
+            })?;
         Ok(of_blocks
             .into_iter()
             .chain(of_records)
@@ -205,12 +220,12 @@ mod tests {
 
     use holdfast_cluster::records::Why;
 
-    use super::super::Disk;
+    use super::super::HistoryFiles;
     use super::*;
 
     fn reader(records: &[Record]) -> (tempfile::TempDir, Reader) {
         let folder = tempfile::tempdir().expect("a directory");
-        Disk::open(folder.path())
+        HistoryFiles::open(folder.path())
             .and_then(|mut disk| disk.append(records))
             .expect("room");
         let index = Arc::new(tokio::sync::Mutex::new(Index::new(folder.path().into())));
@@ -232,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_is_found_by_any_part_of_what_is_known_about_it() {
+    fn call_is_found_by_each_searchable_field() {
         let record = Record {
             user: b"Ada@isp.example".to_vec(),
             calling_number: b"+49 30 1234567".to_vec(),
@@ -247,7 +262,7 @@ mod tests {
         let (_folder, mut reader) = reader(&[record]);
         let mut is_found = |who: &str| {
             let who = who.parse().expect("a search text");
-            let mut found = Match::BEST_FIRST
+            let mut found = MatchQuality::BEST_FIRST
                 .into_iter()
                 .map(|quality| reader.matching(&who, quality, 1));
             found.any(|found| !found.expect("readable").records.is_empty())
@@ -272,11 +287,11 @@ mod tests {
     }
 
     #[test]
-    fn only_calls_of_the_wanted_quality_are_counted() {
+    fn only_calls_of_the_requested_match_quality_are_counted() {
         let (_folder, mut reader) =
             reader(&["ANN@a", "ann@b", "hannah", "ann@a", "joanna"].map(|user| call(1, user, "")));
         let matches = reader
-            .matching(&"ann".parse().expect("a text"), Match::Whole, 2)
+            .matching(&"ann".parse().expect("a text"), MatchQuality::Whole, 2)
             .expect("readable");
         let users = Vec::from_iter(matches.subscribers.values().map(|record| &record.user[..]));
         assert_eq!(users, [b"ann@a", b"ann@b"]);
@@ -284,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn questions_about_times_span_blocks_and_leave_out_what_has_expired() {
+    fn time_queries_span_blocks_and_skip_expired_records() {
         let mut calls =
             Vec::from_iter((0..20_000).map(|number| call(number * 1_000, &format!("user{number}"), "")));
         (calls[100].lac, calls[19_000].lac) = ("old".into(), "new".into());
@@ -296,12 +311,12 @@ mod tests {
         for call in calls[1_000..4_000].iter().step_by(100) {
             assert_eq!(reader.together(call).expect("readable"), 121);
         }
-        let expired = reader.matching(&"user5".parse().expect("a text"), Match::Name, 1);
+        let expired = reader.matching(&"user5".parse().expect("a text"), MatchQuality::Name, 1);
         assert_eq!(expired.expect("readable"), Matches::default());
     }
 
     #[test]
-    fn a_call_without_a_name_counts_only_if_it_came_later() {
+    fn call_without_user_name_is_found_only_after_the_named_call() {
         let calls = [
             call(1, "", "1"),
             call(1, "ada", "1"),

@@ -1,6 +1,6 @@
 //! Writes the log line for each ended call, such as "subscriber offline" or "subscriber refused".
 
-use holdfast_management::support::disconnect_reasons::{Side, words};
+use holdfast_management::support::disconnect_reasons::{FaultLocation, describe_reason};
 use holdfast_protocol::SessionIds;
 use holdfast_telemetry::logging::{Escaped, Throttle};
 
@@ -8,19 +8,19 @@ use super::Record;
 
 /// The rate limit for these lines. The failure of a large LAC exceeds it: the next line then has the number
 /// of dropped lines in `suppressed`, and the history still has every call.
-const LINES: usize = 1_000;
+const LINES_PER_SECOND: usize = 1_000;
 
 /// The log target of these lines. It must not change, because users filter on it in `[log] level`.
 const LOG_TARGET: &str = "holdfast::table::online";
 
 /// Logs the end of a call. Only the node that served the call does this.
-pub fn log_over((tunnel, session): SessionIds, record: &Record) {
-    static THROTTLE: Throttle = Throttle::allowing(LINES);
+pub fn log_call_end((tunnel, session): SessionIds, record: &Record) {
+    static THROTTLE: Throttle = Throttle::allowing(LINES_PER_SECOND);
     let Some(suppressed) = THROTTLE.admit(|| None) else {
         return;
     };
     let suppressed = (suppressed > 0).then_some(suppressed);
-    let words = words(record.why());
+    let words = describe_reason(record.why());
     let cause = record.cause();
     let (user, calling, lac) = (
         Escaped(&record.user),
@@ -40,7 +40,7 @@ pub fn log_over((tunnel, session): SessionIds, record: &Record) {
     } else if record.is_line {
         let seconds = record.online_ms / 1_000;
         match words.side {
-            Side::Nowhere => {
+            FaultLocation::Nowhere => {
                 tracing::info!(target: LOG_TARGET, suppressed, %tunnel, session = session.get(), %user, %lac, seconds, "site-to-site session ended: {cause}");
             }
             _ => {
@@ -63,7 +63,7 @@ pub fn log_over((tunnel, session): SessionIds, record: &Record) {
             tx_octets = record.tx_octets,
             "subscriber offline"
         );
-    } else if matches!(words.side, Side::Account | Side::Provider) {
+    } else if matches!(words.side, FaultLocation::Account | FaultLocation::Provider) {
         tracing::warn!(target: LOG_TARGET, suppressed, %tunnel, session = session.get(), %user, %calling, %lac, "subscriber refused: {cause}");
     } else {
         tracing::info!(target: LOG_TARGET, suppressed, %tunnel, session = session.get(), %user, %calling, %lac, "subscriber failed to connect: {cause}");

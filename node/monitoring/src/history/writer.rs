@@ -12,10 +12,10 @@ use holdfast_cluster::replica::Replica;
 use holdfast_config::Config;
 use holdfast_io::clock;
 use holdfast_protocol::SessionIds;
-use holdfast_runtime::accounting::Checkpoint;
+use holdfast_runtime::accounting::CounterCheckpoint;
 use holdfast_runtime::members::call_history;
-use holdfast_runtime::table::Common;
-use holdfast_runtime::table::ended_calls::{Event, Over, TurnedAway};
+use holdfast_runtime::table::RuntimeHandles;
+use holdfast_runtime::table::ended_calls::{EndedCall, HistoryEvent, RefusedSetup};
 use holdfast_telemetry::metrics::{Counter, Limit};
 use holdfast_telemetry::{names, throttled};
 use prost::Message;
@@ -24,7 +24,7 @@ use tokio::sync::broadcast;
 use tokio::sync::mpsc::Receiver;
 
 use super::compaction::Compaction;
-use super::disk::{Disk, Limits};
+use super::disk::{HistoryFiles, Retention};
 use super::index::{Index, TERMS_BYTES_MAX};
 use super::search::{Reader, of_user};
 use super::{Record, backups, disk, refusals, session_log};
@@ -35,17 +35,17 @@ const LOG_TARGET: &str = "holdfast::history::keeper";
 /// The maximum number of events per write.
 const BATCH: usize = 1_024;
 /// The history's subdirectory in the data directory.
-const FOLDER: &str = "history";
+const HISTORY_DIR: &str = "history";
 /// How often expired records are deleted, by the wall clock.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(60);
 /// How often the wall clock and `[history]` are checked for a change.
-const POLL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The table's clock is within about a second of wall time. An event with a larger difference than this was
 /// committed while this node was down or disconnected.
-const LIVE_S: u64 = 5;
+const LIVE_EVENT_MAX_SKEW_S: u64 = 5;
 
 /// The maximum number of events queued for the slowest receiver from [`History::follow`].
-const FOLLOWED_MAX: usize = 16_384;
+const EVENT_STREAM_CAPACITY: usize = 16_384;
 
 /// A subscriber has come online, or a call has ended.
 #[derive(Clone, Debug)]
@@ -59,7 +59,7 @@ pub enum CallEvent {
 /// Handle of the call history: controls the writer thread, and provides searches and the event stream.
 #[derive(Debug)]
 pub struct History {
-    common: Common,
+    common: RuntimeHandles,
     thread: Mutex<Option<JoinHandle<()>>>,
     index: Arc<tokio::sync::Mutex<Index>>,
     followers: Arc<OnceLock<broadcast::Sender<CallEvent>>>,
@@ -68,9 +68,13 @@ pub struct History {
 impl History {
     /// Starts the writer thread, which also records the events that are already queued. Must be called inside
     /// a tokio runtime.
-    pub fn start(common: Common, checkpoint: Arc<Checkpoint>, quality: Arc<Quality>) -> io::Result<Self> {
+    pub fn start(
+        common: RuntimeHandles,
+        checkpoint: Arc<CounterCheckpoint>,
+        quality: Arc<Quality>,
+    ) -> io::Result<Self> {
         let data_dir = common.config.load().node.data_dir.clone();
-        let folder = data_dir.join(FOLDER);
+        let folder = data_dir.join(HISTORY_DIR);
         let compaction = Arc::new(Compaction::load(&data_dir, clock::unix()));
         tokio::spawn(compaction.clone().run(common.clone()));
         let followers = Arc::new(OnceLock::new());
@@ -82,13 +86,13 @@ impl History {
             compaction,
             folder: folder.clone(),
             disk: None,
-            noted: refusals::Recent::default(),
+            noted: refusals::RecentRefusals::default(),
             runtime: Handle::current(),
         };
         let events = common.table.published().calls_over.take();
         let work = move || {
             if let Some(events) = events {
-                writer.keep(events);
+                writer.run(events);
             }
         };
         let thread = thread::Builder::new().name("history".into()).spawn(work)?;
@@ -107,7 +111,7 @@ impl History {
     pub fn follow(&self) -> broadcast::Receiver<CallEvent> {
         self.common.table.published().calls_over.want_logins();
         self.followers
-            .get_or_init(|| broadcast::Sender::new(FOLLOWED_MAX))
+            .get_or_init(|| broadcast::Sender::new(EVENT_STREAM_CAPACITY))
             .subscribe()
     }
 
@@ -137,8 +141,8 @@ impl History {
     }
 }
 
-fn limits(config: &Config) -> Limits {
-    Limits {
+fn limits(config: &Config) -> Retention {
+    Retention {
         keep: config.history.keep(),
         size: config.history.octets(),
     }
@@ -147,19 +151,19 @@ fn limits(config: &Config) -> Limits {
 /// The state of the thread that writes the history.
 struct HistoryWriter {
     followers: Arc<OnceLock<broadcast::Sender<CallEvent>>>,
-    common: Common,
-    checkpoint: Arc<Checkpoint>,
+    common: RuntimeHandles,
+    checkpoint: Arc<CounterCheckpoint>,
     quality: Arc<Quality>,
     compaction: Arc<Compaction>,
     folder: PathBuf,
     /// `None` if opening or writing failed. The next write opens the files again.
-    disk: Option<Disk>,
-    noted: refusals::Recent,
+    disk: Option<HistoryFiles>,
+    noted: refusals::RecentRefusals,
     runtime: Handle,
 }
 
 impl HistoryWriter {
-    fn keep(mut self, mut events: Receiver<Event>) {
+    fn run(mut self, mut events: Receiver<HistoryEvent>) {
         let mut batch = Vec::with_capacity(BATCH);
         while events.blocking_recv_many(&mut batch, BATCH) > 0 {
             if let missed @ 1.. = self.common.table.published().calls_over.take_missed_logins() {
@@ -168,15 +172,15 @@ impl HistoryWriter {
             let mut records = Vec::new();
             for event in batch.drain(..) {
                 match event {
-                    Event::Stop => return self.write(&records),
-                    Event::Forget(user, told) => {
+                    HistoryEvent::Stop => return self.write(&records),
+                    HistoryEvent::Forget(user, told) => {
                         self.write(&std::mem::take(&mut records));
                         let forgotten = self.forget(&user);
                         // The requester may no longer be waiting for the result.
                         let _ = told.map(|told| told.send(forgotten));
                     }
-                    Event::Look => self.prune(),
-                    Event::Online(ids, row) => self.publish(|| CallEvent::Online(ids, row)),
+                    HistoryEvent::Look => self.prune(),
+                    HistoryEvent::Online(ids, row) => self.publish(|| CallEvent::Online(ids, row)),
                     event => {
                         if let Some(record) = self.record(event) {
                             self.publish(|| CallEvent::Ended(Arc::new(record.clone())));
@@ -195,20 +199,22 @@ impl HistoryWriter {
         }
     }
 
-    fn record(&mut self, event: Event) -> Option<Record> {
+    fn record(&mut self, event: HistoryEvent) -> Option<Record> {
         match event {
-            Event::Over(over) => self.over(&over),
-            Event::TurnedAway(away) => self.turned_away(*away, &SessionRow::default()),
-            Event::CallRefused(away, call) => self.turned_away(*away, &call),
-            Event::Told(octets) => {
+            HistoryEvent::Over(over) => self.record_ended_call(&over),
+            HistoryEvent::TurnedAway(away) => self.record_rejection(*away, &SessionRow::default()),
+            HistoryEvent::CallRefused(away, call) => self.record_rejection(*away, &call),
+            HistoryEvent::Told(octets) => {
                 let record = Record::decode(&*octets).ok()?;
                 self.note_refusal(&record).then_some(record)
             }
-            Event::Online(..) | Event::Forget(..) | Event::Look | Event::Stop => None,
+            HistoryEvent::Online(..) | HistoryEvent::Forget(..) | HistoryEvent::Look | HistoryEvent::Stop => {
+                None
+            }
         }
     }
 
-    fn over(&self, over: &Over) -> Option<Record> {
+    fn record_ended_call(&self, over: &EndedCall) -> Option<Record> {
         let reason = over.reason.as_deref();
         let ids = (over.tunnel, over.row.id()?);
         // This call was already recorded when the other session replaced it, with details that its row no
@@ -217,7 +223,7 @@ impl HistoryWriter {
             return None;
         }
         let mut record = Record::of_session(&over.row, reason, over.table_ms, over.elapsed_ms);
-        record.over_ms = when(over.unix_s);
+        record.over_ms = event_time_ms(over.unix_s);
         if let Some((lac, host_name)) = &over.lac {
             record = record.by(*lac, host_name);
         }
@@ -225,12 +231,12 @@ impl HistoryWriter {
             record = record.having_moved(self.checkpoint.all_totals(ids, &over.row.acct_session_id));
         }
         if self.common.table.published().owns(over.tunnel) {
-            session_log::log_over(ids, &record);
+            session_log::log_call_end(ids, &record);
         }
         Some(record)
     }
 
-    fn turned_away(&mut self, away: TurnedAway, call: &SessionRow) -> Option<Record> {
+    fn record_rejection(&mut self, away: RefusedSetup, call: &SessionRow) -> Option<Record> {
         let record = Record {
             over_ms: now_ms(),
             calling_number: away.calling_number,
@@ -277,7 +283,8 @@ impl HistoryWriter {
         }
     }
 
-    /// Deletes a user's calls (see [`of_user`]) and series, and starts to erase the name from the session table's files. Returns the number of calls.
+    /// Deletes a user's calls (see [`of_user`]) and series, and starts to erase the name from the session
+    /// table's files. Returns the number of calls.
     fn forget(&mut self, user: &[u8]) -> Result<u64, String> {
         let data_dir = self.common.config.load().node.data_dir.clone();
         let scheduled = self.compaction.forget(user).and(self.sync_log());
@@ -285,7 +292,7 @@ impl HistoryWriter {
         let outcome = scheduled
             .and(self.quality.forget(user))
             .and(deleted)
-            .and_then(|calls| Ok((calls, backups::naming(&data_dir, user)?)));
+            .and_then(|calls| Ok((calls, backups::find_backup_with_user(&data_dir, user)?)));
         let text = match outcome {
             Ok((calls, None)) => return Ok(calls),
             Ok((_, Some(backup))) => format!(
@@ -323,9 +330,9 @@ impl HistoryWriter {
         })
     }
 
-    fn disk(&mut self) -> io::Result<&mut Disk> {
+    fn disk(&mut self) -> io::Result<&mut HistoryFiles> {
         if self.disk.is_none() {
-            self.disk = Some(Disk::open(&self.folder)?);
+            self.disk = Some(HistoryFiles::open(&self.folder)?);
         }
         Ok(self.disk.as_mut().expect("just opened"))
     }
@@ -339,7 +346,7 @@ impl HistoryWriter {
 /// Deletes expired records at start-up, because the history itself starts only once the cluster has a quorum.
 /// The data directory must be locked. Blocks.
 pub fn expire(config: &Config) {
-    let folder = config.node.data_dir.join(FOLDER);
+    let folder = config.node.data_dir.join(HISTORY_DIR);
     if folder.exists() {
         prune(&folder, &mut None, limits(config));
     }
@@ -347,8 +354,8 @@ pub fn expire(config: &Config) {
 
 /// Makes the writer delete expired records: periodically, even if no calls end, and as soon as a reload
 /// changes the limits. Never returns, so spawn it as a task.
-pub async fn look(common: Common) {
-    let mut last: Option<(Duration, Limits)> = None;
+pub async fn prune_periodically(common: RuntimeHandles) {
+    let mut last: Option<(Duration, Retention)> = None;
     loop {
         let (now, limits) = (clock::unix(), limits(&common.config.load()));
         if last.is_none_or(|(at, before)| now.abs_diff(at) >= PRUNE_INTERVAL || limits != before) {
@@ -357,21 +364,23 @@ pub async fn look(common: Common) {
                 .table
                 .published()
                 .calls_over
-                .note(&common.metrics, Event::Look);
+                .note(&common.metrics, HistoryEvent::Look);
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Applies the retention limits. `disk` is opened if necessary, and left closed after an error.
-fn prune(folder: &Path, disk: &mut Option<Disk>, limits: Limits) {
+fn prune(folder: &Path, disk: &mut Option<HistoryFiles>, limits: Retention) {
     let pruned = match disk.take() {
         _ if limits.keep.is_zero() => disk::clear(folder),
-        open => open.map_or_else(|| Disk::open(folder), Ok).and_then(|mut open| {
-            open.prune(limits, now_ms())?;
-            *disk = Some(open);
-            Ok(())
-        }),
+        open => open
+            .map_or_else(|| HistoryFiles::open(folder), Ok)
+            .and_then(|mut open| {
+                open.prune(limits, now_ms())?;
+                *disk = Some(open);
+                Ok(())
+            }),
     };
     if let Err(error) = pruned {
         throttled!(
@@ -389,7 +398,7 @@ fn names_as_holder(record: &Record, user: &[u8]) -> bool {
     let is_named = |name: &[u8]| backups::contains(&record.detail, &[b"\"", name, b"\""].concat());
     record.why() == Why::AddressInUse
         && (is_named(user)
-            || is_named(names::shown(user).as_bytes())
+            || is_named(names::escape_for_display(user).as_bytes())
             || is_named(String::from_utf8_lossy(user).as_bytes()))
 }
 
@@ -399,9 +408,9 @@ fn now_ms() -> u64 {
 
 /// Returns the timestamp in milliseconds since 1970 for an event that the table committed at `unix_s`.
 /// `unix_s` is 0 until a new table's first tick.
-fn when(unix_s: u64) -> u64 {
+fn event_time_ms(unix_s: u64) -> u64 {
     let now = clock::unix();
-    match unix_s == 0 || now.as_secs().abs_diff(unix_s) <= LIVE_S {
+    match unix_s == 0 || now.as_secs().abs_diff(unix_s) <= LIVE_EVENT_MAX_SKEW_S {
         true => now.as_millis() as u64,
         false => unix_s * 1_000,
     }

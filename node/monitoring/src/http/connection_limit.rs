@@ -17,13 +17,13 @@ pub(super) const MAX_KEEP_ALIVE: usize = 32;
 /// A connection is not evicted before it is this old, so that a probe has time for its TLS handshake and
 /// request. Newer connections wait in the kernel's backlog, which therefore drains at no less than 1,280
 /// connections per second.
-const GRACE: Duration = Duration::from_millis(100);
+const EVICTION_GRACE: Duration = Duration::from_millis(100);
 
 /// The connection slots of one server. Each open connection holds one.
 #[derive(Debug)]
 pub struct Slots {
     free: Arc<Semaphore>,
-    open: Mutex<Open>,
+    open: Mutex<OpenConnections>,
     metrics: Arc<Metrics>,
     limit: Limit,
 }
@@ -38,7 +38,7 @@ pub struct Slot {
 }
 
 #[derive(Debug, Default)]
-struct Open {
+struct OpenConnections {
     /// Keyed by sequence number, so the oldest is first.
     connections: BTreeMap<u64, Connection>,
     next_number: u64,
@@ -105,23 +105,23 @@ impl Slots {
                     victim.eviction.notify_one();
                 }
                 self.metrics.hit(self.limit);
-                now + GRACE
+                now + EVICTION_GRACE
             }
             Err(retry_at) => retry_at,
         }
     }
 
-    fn publish(&self, open: &Open) {
+    fn publish(&self, open: &OpenConnections) {
         let count = open.connections.len() as u64;
         self.metrics.set_current(self.limit, count);
     }
 
-    fn open(&self) -> MutexGuard<'_, Open> {
+    fn open(&self) -> MutexGuard<'_, OpenConnections> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Open {
+impl OpenConnections {
     /// Selects the connection to evict: the oldest unprotected one, or else the oldest. If one client holds
     /// more than half of the slots, only its connections are candidates. `Err` holds the time at which the
     /// first candidate's grace period ends.
@@ -130,9 +130,9 @@ impl Open {
         let all = self.connections.iter();
         let candidates = all.filter(|(_, one)| greedy.is_none_or(|client| one.client == client));
         let oldest = candidates.clone().next().map_or(now, |(_, one)| one.accepted);
-        let old_enough = candidates.take_while(|(_, one)| one.accepted + GRACE <= now);
+        let old_enough = candidates.take_while(|(_, one)| one.accepted + EVICTION_GRACE <= now);
         let victim = old_enough.min_by_key(|(_, one)| one.is_protected);
-        victim.map(|(number, _)| *number).ok_or(oldest + GRACE)
+        victim.map(|(number, _)| *number).ok_or(oldest + EVICTION_GRACE)
     }
 
     fn greedy_client(&self) -> Option<IpAddr> {
@@ -185,7 +185,7 @@ mod tests {
 
     /// Returns a full set of connections, all accepted at `accepted`. `client(number)` is the last byte of
     /// each client's address.
-    fn full(accepted: Instant, client: impl Fn(u64) -> u8) -> Open {
+    fn full(accepted: Instant, client: impl Fn(u64) -> u8) -> OpenConnections {
         let connection = |number| Connection {
             client: IpAddr::from([192, 0, 2, client(number)]),
             accepted,
@@ -193,30 +193,30 @@ mod tests {
             eviction: Arc::default(),
         };
         let numbers = 0..MAX_CONNECTIONS as u64;
-        Open {
+        OpenConnections {
             connections: numbers.map(|number| (number, connection(number))).collect(),
-            ..Open::default()
+            ..OpenConnections::default()
         }
     }
 
     #[test]
-    fn the_oldest_is_closed_after_its_grace_period_and_probes_last() {
+    fn oldest_connection_is_evicted_after_grace_period_and_probes_last() {
         let start = Instant::now();
         let mut open = full(start, |number| number as u8);
-        assert_eq!(open.victim(start), Err(start + GRACE));
-        assert_eq!(open.victim(start + GRACE), Ok(0));
+        assert_eq!(open.victim(start), Err(start + EVICTION_GRACE));
+        assert_eq!(open.victim(start + EVICTION_GRACE), Ok(0));
         open.connections.get_mut(&0).unwrap().is_protected = true;
-        assert_eq!(open.victim(start + GRACE), Ok(1));
+        assert_eq!(open.victim(start + EVICTION_GRACE), Ok(1));
         open.connections
             .values_mut()
             .for_each(|one| one.is_protected = true);
-        assert_eq!(open.victim(start + GRACE), Ok(0));
+        assert_eq!(open.victim(start + EVICTION_GRACE), Ok(0));
     }
 
     #[test]
-    fn a_client_with_most_slots_loses_its_own() {
+    fn client_with_most_slots_has_its_own_connections_evicted() {
         let start = Instant::now();
         let open = full(start, |number| u8::from(number >= 10));
-        assert_eq!(open.victim(start + GRACE), Ok(10));
+        assert_eq!(open.victim(start + EVICTION_GRACE), Ok(10));
     }
 }

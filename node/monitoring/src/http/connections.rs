@@ -74,7 +74,7 @@ pub async fn accept<F: Future<Output = ()> + Send>(
         );
         tokio::spawn(async move {
             let converse = async {
-                if let Some(stream) = secure(stream, certificate.as_deref()).await {
+                if let Some(stream) = handshake_if_tls(stream, certificate.as_deref()).await {
                     speak(stream, client, slot.clone()).await;
                 }
             };
@@ -88,7 +88,7 @@ pub async fn accept<F: Future<Output = ()> + Send>(
     }
 }
 
-async fn secure(stream: TcpStream, certificate: Option<&Certificate>) -> Option<Box<dyn Stream>> {
+async fn handshake_if_tls(stream: TcpStream, certificate: Option<&Certificate>) -> Option<Box<dyn Stream>> {
     // A response in several TLS records must not wait for a delayed ACK.
     let _ = stream.set_nodelay(true);
     let Some(certificate) = certificate else {

@@ -35,12 +35,18 @@ struct Family {
 impl Exposition {
     /// Adds a gauge. The name must include the unit.
     pub fn gauge(&mut self, name: &str, help: &str, labels: Labels<'_>, value: impl Display) {
-        self.add("gauge", name, help, written(labels.iter().copied()), &value);
+        self.add("gauge", name, help, format_labels(labels.iter().copied()), &value);
     }
 
     /// Adds a counter, which only increases while the process runs. Its name ends in `_total`.
     pub fn counter(&mut self, name: &str, help: &str, labels: Labels<'_>, value: impl Display) {
-        self.add("counter", name, help, written(labels.iter().copied()), &value);
+        self.add(
+            "counter",
+            name,
+            help,
+            format_labels(labels.iter().copied()),
+            &value,
+        );
     }
 
     /// Adds a counter from a row of the status report.
@@ -49,7 +55,7 @@ impl Exposition {
             .labels
             .iter()
             .map(|(name, value)| (name.as_str(), value.as_str()));
-        self.add("counter", &row.name, &row.help, written(labels), &row.value);
+        self.add("counter", &row.name, &row.help, format_labels(labels), &row.value);
     }
 
     fn add(&mut self, kind: &'static str, name: &str, help: &str, labels: String, value: &dyn Display) {
@@ -78,7 +84,7 @@ impl Exposition {
 }
 
 /// Formats labels. The values are escaped, because names of LACs and servers can contain any character.
-fn written<'a>(labels: impl Iterator<Item = (&'a str, &'a str)>) -> String {
+fn format_labels<'a>(labels: impl Iterator<Item = (&'a str, &'a str)>) -> String {
     let one = |(name, value): (&str, &str)| {
         let value = value
             .replace('\\', "\\\\")
@@ -98,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_of_one_name_stand_together_and_texts_stay_in_their_quotes() {
+    fn samples_are_grouped_by_name_and_labels_are_escaped() {
         let mut exposition = Exposition::default();
         exposition.gauge("sessions", "Open.", &[("lac", "a \"b\"\\\nc")], 3);
         exposition.counter("calls_total", "Calls\nso far.", &[], 7);

@@ -9,9 +9,9 @@ use super::connection_limit::{MAX_CONNECTIONS, MAX_KEEP_ALIVE};
 use super::*;
 
 /// A fake node that always fails the liveness check. The field is its readiness.
-struct Node(bool);
+struct FakeNode(bool);
 
-impl Pages for Node {
+impl MonitoringSource for FakeNode {
     async fn unwell(&self) -> Vec<String> {
         vec!["the disk hangs".into(), "so does the rest".into()]
     }
@@ -33,7 +33,7 @@ async fn start(is_ready: bool, config: HttpConfig) -> (SocketAddr, Arc<Metrics>)
     let address = sockets.listeners[0].local_addr().expect("bound");
     let metrics = Arc::new(Metrics::default());
     for entrance in sockets.serve(
-        &Arc::new(Node(is_ready)),
+        &Arc::new(FakeNode(is_ready)),
         &Slots::new(metrics.clone(), Limit::HttpConnections),
     ) {
         tokio::spawn(entrance);
@@ -41,14 +41,14 @@ async fn start(is_ready: bool, config: HttpConfig) -> (SocketAddr, Arc<Metrics>)
     (address, metrics)
 }
 
-fn anywhere() -> HttpConfig {
+fn ephemeral_port_config() -> HttpConfig {
     HttpConfig {
         listen: vec!["127.0.0.1:0".parse().expect("an address")],
         tls: None,
     }
 }
 
-async fn ask(address: SocketAddr, line: &str) -> String {
+async fn send_request(address: SocketAddr, line: &str) -> String {
     let mut stream = TcpStream::connect(address).await.expect("it listens");
     let request = format!("{line} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.expect("taken");
@@ -58,8 +58,8 @@ async fn ask(address: SocketAddr, line: &str) -> String {
 }
 
 #[tokio::test]
-async fn each_page_says_what_it_is_for() {
-    let (address, _) = start(true, anywhere()).await;
+async fn each_endpoint_returns_the_expected_status_and_body() {
+    let (address, _) = start(true, ephemeral_port_config()).await;
     for (line, status, text) in [
         ("GET /ready", "200 OK", "ready\n"),
         (
@@ -73,16 +73,20 @@ async fn each_page_says_what_it_is_for() {
         ("POST /ready", "405 Method Not Allowed", "only GET"),
         ("garbage", "400 Bad Request", ""),
     ] {
-        let answer = ask(address, line).await;
+        let answer = send_request(address, line).await;
         assert!(
             answer.starts_with(&format!("HTTP/1.1 {status}")),
             "{line}: {answer}"
         );
         assert!(answer.contains(text), "{line}: {answer}");
     }
-    assert!(ask(address, "GET /metrics").await.contains("version=0.0.4"));
-    let (address, _) = start(false, anywhere()).await;
-    let answer = ask(address, "GET /ready").await;
+    assert!(
+        send_request(address, "GET /metrics")
+            .await
+            .contains("version=0.0.4")
+    );
+    let (address, _) = start(false, ephemeral_port_config()).await;
+    let answer = send_request(address, "GET /ready").await;
     assert!(
         answer.starts_with("HTTP/1.1 503") && answer.ends_with("drained\n"),
         "{answer}"
@@ -101,7 +105,7 @@ async fn stalled(address: SocketAddr, count: usize, bytes: &[u8]) -> Vec<TcpStre
 }
 
 #[tokio::test]
-async fn a_probe_gets_through_whatever_other_connections_from_its_address_do() {
+async fn probe_is_served_despite_stalled_connections_from_its_address() {
     let scrapes = "GET /metrics HTTP/1.1\r\nhost: x\r\n\r\n".repeat(100);
     for (bytes, holds_slot) in [
         ("", true),
@@ -109,10 +113,12 @@ async fn a_probe_gets_through_whatever_other_connections_from_its_address_do() {
         ("GET /live HTTP/1.1\r\nhost: x\r\n\r\n", false),
         (scrapes.as_str(), false),
     ] {
-        let (address, metrics) = start(true, anywhere()).await;
+        let (address, metrics) = start(true, ephemeral_port_config()).await;
         let mut others = stalled(address, MAX_CONNECTIONS + 10, bytes.as_bytes()).await;
         assert!(
-            ask(address, "GET /ready").await.starts_with("HTTP/1.1 200"),
+            send_request(address, "GET /ready")
+                .await
+                .starts_with("HTTP/1.1 200"),
             "{bytes}"
         );
         if holds_slot {
@@ -125,7 +131,7 @@ async fn a_probe_gets_through_whatever_other_connections_from_its_address_do() {
 
 #[tokio::test]
 async fn keep_alive_is_offered_only_while_connections_are_few() {
-    let (address, _) = start(true, anywhere()).await;
+    let (address, _) = start(true, ephemeral_port_config()).await;
     let request = b"GET /ready HTTP/1.1\r\nhost: x\r\n\r\n";
     let mut client = stalled(address, 1, &request.repeat(2)).await.remove(0);
     let mut answers = String::new();
@@ -140,7 +146,7 @@ async fn keep_alive_is_offered_only_while_connections_are_few() {
 }
 
 /// Whether a request without TLS is answered.
-async fn ask_quietly(address: SocketAddr) -> bool {
+async fn answers_plain_http(address: SocketAddr) -> bool {
     let Ok(mut stream) = TcpStream::connect(address).await else {
         return false;
     };
@@ -150,7 +156,7 @@ async fn ask_quietly(address: SocketAddr) -> bool {
 }
 
 #[tokio::test]
-async fn by_tls_it_shows_its_certificate_and_says_what_is_wrong_with_one() {
+async fn https_serves_the_certificate_and_reports_missing_files() {
     let folder = tempfile::tempdir().expect("a folder");
     let files = TlsFiles {
         certificate: folder.path().join("own.pem"),
@@ -158,7 +164,7 @@ async fn by_tls_it_shows_its_certificate_and_says_what_is_wrong_with_one() {
     };
     let with_files = HttpConfig {
         tls: Some(files.clone()),
-        ..anywhere()
+        ..ephemeral_port_config()
     };
     let missing = Sockets::open(Some(&with_files)).await.expect_err("no files");
     assert!(missing.to_string().contains("own.pem"), "{missing}");
@@ -186,5 +192,5 @@ async fn by_tls_it_shows_its_certificate_and_says_what_is_wrong_with_one() {
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await.expect("text");
     assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
-    assert!(!ask_quietly(address).await, "not without TLS");
+    assert!(!answers_plain_http(address).await, "not without TLS");
 }

@@ -14,7 +14,7 @@ use tokio_rustls::TlsAcceptor;
 const LOG_TARGET: &str = "holdfast::http::tls";
 
 /// The files are read again for a new connection if they were last read this long ago.
-const READ_AGAIN: Duration = Duration::from_secs(60);
+const RELOAD_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A server certificate that is periodically reloaded from its files.
 pub struct Certificate {
@@ -48,7 +48,7 @@ impl Certificate {
     /// previous certificate.
     pub(super) fn acceptor(&self) -> TlsAcceptor {
         let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
-        if read.0.elapsed() >= READ_AGAIN {
+        if read.0.elapsed() >= RELOAD_INTERVAL {
             read.0 = Instant::now();
             match acceptor(&self.files) {
                 Ok(acceptor) => read.1 = acceptor,

@@ -1,6 +1,6 @@
 //! The measurements of one line or LAC in one period, and their stored form.
 
-use holdfast_dataplane::probe::{Echoes, Reading};
+use holdfast_dataplane::probe::{EchoBehaviour, Reading};
 use prost::encoding::{decode_varint, encode_varint};
 
 /// Round-trip times are stored in this unit, which keeps usual ones within two bytes.
@@ -9,12 +9,12 @@ const FIELDS: usize = 16;
 
 /// The duration of a bin: 100 seconds or one hour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Width {
+pub enum BinWidth {
     Fine,
     Hour,
 }
 
-impl Width {
+impl BinWidth {
     pub const fn seconds(self) -> u64 {
         match self {
             Self::Fine => 100,
@@ -54,7 +54,7 @@ pub struct Bin {
 }
 
 impl Bin {
-    pub(super) fn of(reading: &Reading, seconds: u64, is_own: bool) -> Self {
+    pub(super) fn from_reading(reading: &Reading, seconds: u64, is_own: bool) -> Self {
         Self {
             seconds,
             foreign_seconds: if is_own { 0 } else { seconds },
@@ -66,8 +66,8 @@ impl Bin {
             round_trip_max_us: reading.round_trip_max_us,
             bytes: reading.bytes,
             drops: reading.drops,
-            ignores_echoes: reading.echoes == Echoes::Ignored,
-            limits_echoes: reading.echoes == Echoes::RateLimited,
+            ignores_echoes: reading.echoes == EchoBehaviour::Ignored,
+            limits_echoes: reading.echoes == EchoBehaviour::RateLimited,
             ..Self::default()
         }
     }
@@ -226,7 +226,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn parts_add_up() {
+    fn bins_add_up_across_nodes_and_across_time() {
         let traffic_only = Bin {
             seconds: 100,
             foreign_seconds: 100,

@@ -11,13 +11,13 @@ use std::fmt;
 
 use holdfast_cluster::NodeId;
 
-use super::Width;
+use super::BinWidth;
 
-const HOUR_S: u64 = Width::Hour.seconds();
+const HOUR_S: u64 = BinWidth::Hour.seconds();
 
 /// Identifies the measurements of one node in one hour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Slice {
+pub struct NodeHour {
     /// The start of the hour, in seconds since 1970.
     pub hour: u64,
     pub origin: NodeId,
@@ -25,11 +25,11 @@ pub struct Slice {
 
 /// The name of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Name {
-    pub slice: Slice,
+pub struct FileName {
+    pub slice: NodeHour,
     pub serial: u64,
     /// The bin width of a merged file, or `None` for a part.
-    pub merged: Option<Width>,
+    pub merged: Option<BinWidth>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,14 +48,14 @@ pub struct Retention {
 
 /// The measurement files on this node.
 #[derive(Debug, Default)]
-pub struct Catalog(pub BTreeMap<Name, Entry>);
+pub struct Catalog(pub BTreeMap<FileName, Entry>);
 
-impl fmt::Display for Name {
+impl fmt::Display for FileName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kind = match self.merged {
             None => "part",
-            Some(Width::Fine) => "fine",
-            Some(Width::Hour) => "hourly",
+            Some(BinWidth::Fine) => "fine",
+            Some(BinWidth::Hour) => "hourly",
         };
         write!(
             f,
@@ -65,19 +65,19 @@ impl fmt::Display for Name {
     }
 }
 
-impl Name {
+impl FileName {
     pub fn parse(text: &str) -> Option<Self> {
         let (numbers, kind) = text.split_once('.')?;
         let mut numbers = numbers.split('-').map(|number| number.parse().ok());
         let name = Self {
-            slice: Slice {
+            slice: NodeHour {
                 hour: numbers.next()??,
                 origin: NodeId::new(numbers.next()??),
             },
             serial: numbers.next()??,
             merged: match kind {
-                "fine" => Some(Width::Fine),
-                "hourly" => Some(Width::Hour),
+                "fine" => Some(BinWidth::Fine),
+                "hourly" => Some(BinWidth::Hour),
                 _ => None,
             },
         };
@@ -85,7 +85,7 @@ impl Name {
     }
 }
 
-impl Slice {
+impl NodeHour {
     pub fn end(self) -> u64 {
         self.hour.saturating_add(HOUR_S)
     }
@@ -101,15 +101,15 @@ impl Retention {
 
     /// Returns the retention time for a bin width. A part (`None`) has the longer time, because it is merged
     /// into both widths.
-    pub fn seconds(self, width: Option<Width>) -> u64 {
+    pub fn seconds(self, width: Option<BinWidth>) -> u64 {
         match width {
-            Some(Width::Fine) => self.fine_s,
-            Some(Width::Hour) => self.hourly_s,
+            Some(BinWidth::Fine) => self.fine_s,
+            Some(BinWidth::Hour) => self.hourly_s,
             None => self.fine_s.max(self.hourly_s),
         }
     }
 
-    pub fn keeps(self, slice: Slice, width: Width, now_s: u64) -> bool {
+    pub fn keeps(self, slice: NodeHour, width: BinWidth, now_s: u64) -> bool {
         let kept = self.seconds(Some(width));
         kept > 0 && now_s < slice.end().saturating_add(kept)
     }
@@ -120,15 +120,16 @@ impl Catalog {
         self.0.values().map(|entry| entry.bytes).sum()
     }
 
-    pub fn slices(&self) -> BTreeSet<Slice> {
+    pub fn slices(&self) -> BTreeSet<NodeHour> {
         self.0.keys().map(|name| name.slice).collect()
     }
 
     /// Returns the files that together contain each bin of `slice` exactly once.
-    pub fn sources(&self, slice: Slice, width: Width) -> Vec<Name> {
+    pub fn sources(&self, slice: NodeHour, width: BinWidth) -> Vec<FileName> {
         let merged = self.files(slice).rfind(|name| name.merged == Some(width));
-        let is_later =
-            |name: &Name| name.merged.is_none() && merged.is_none_or(|merged| name.serial > merged.serial);
+        let is_later = |name: &FileName| {
+            name.merged.is_none() && merged.is_none_or(|merged| name.serial > merged.serial)
+        };
         merged
             .into_iter()
             .chain(self.files(slice).filter(is_later))
@@ -136,20 +137,25 @@ impl Catalog {
     }
 
     /// The next merge of an hour that has ended before `ended_before`.
-    pub fn next_merge(&self, retention: Retention, now_s: u64, ended_before: u64) -> Option<(Slice, Width)> {
+    pub fn next_merge(
+        &self,
+        retention: Retention,
+        now_s: u64,
+        ended_before: u64,
+    ) -> Option<(NodeHour, BinWidth)> {
         let parts = self
             .0
             .keys()
             .filter(|name| name.merged.is_none() && name.slice.end() < ended_before);
-        let mut merges = parts.flat_map(|part| [Width::Fine, Width::Hour].map(|width| (*part, width)));
+        let mut merges = parts.flat_map(|part| [BinWidth::Fine, BinWidth::Hour].map(|width| (*part, width)));
         let (part, width) = merges.find(|(part, width)| self.is_needed(*part, *width, retention, now_s))?;
         Some((part.slice, width))
     }
 
     /// The files that have expired or have been merged.
-    pub fn obsolete(&self, retention: Retention, now_s: u64) -> Vec<Name> {
+    pub fn obsolete(&self, retention: Retention, now_s: u64) -> Vec<FileName> {
         let is_needed = |name| {
-            [Width::Fine, Width::Hour]
+            [BinWidth::Fine, BinWidth::Hour]
                 .into_iter()
                 .any(|width| self.is_needed(name, width, retention, now_s))
         };
@@ -158,13 +164,13 @@ impl Catalog {
 
     /// Selects files to delete in order to free `bytes`. Files that have used the largest fraction of their
     /// retention time go first, so that both resolutions shrink equally.
-    pub fn victims(&self, mut bytes: u64, retention: Retention, now_s: u64) -> Vec<Name> {
-        let used = |name: &Name| {
+    pub fn victims(&self, mut bytes: u64, retention: Retention, now_s: u64) -> Vec<FileName> {
+        let used = |name: &FileName| {
             now_s.saturating_sub(name.slice.end()) as f64 / retention.seconds(name.merged).max(1) as f64
         };
         let mut files: Vec<_> = self.0.iter().collect();
         files.sort_by(|one, other| used(other.0).total_cmp(&used(one.0)));
-        let is_needed = |(_, entry): &(&Name, &Entry)| {
+        let is_needed = |(_, entry): &(&FileName, &Entry)| {
             let left = bytes.saturating_sub(entry.bytes);
             std::mem::replace(&mut bytes, left) > 0
         };
@@ -175,19 +181,19 @@ impl Catalog {
             .collect()
     }
 
-    fn is_needed(&self, name: Name, width: Width, retention: Retention, now_s: u64) -> bool {
+    fn is_needed(&self, name: FileName, width: BinWidth, retention: Retention, now_s: u64) -> bool {
         retention.keeps(name.slice, width, now_s) && self.sources(name.slice, width).contains(&name)
     }
 
     /// Returns the files of `slice`, ordered by serial number.
-    fn files(&self, slice: Slice) -> impl DoubleEndedIterator<Item = Name> {
-        let bound = |serial, merged| Name {
+    fn files(&self, slice: NodeHour) -> impl DoubleEndedIterator<Item = FileName> {
+        let bound = |serial, merged| FileName {
             slice,
             serial,
             merged,
         };
         self.0
-            .range(bound(0, None)..=bound(u64::MAX, Some(Width::Hour)))
+            .range(bound(0, None)..=bound(u64::MAX, Some(BinWidth::Hour)))
             .map(|(name, _)| *name)
     }
 }
@@ -209,31 +215,38 @@ mod tests {
         Catalog(
             names
                 .split(' ')
-                .map(|name| (Name::parse(name).unwrap(), entry))
+                .map(|name| (FileName::parse(name).unwrap(), entry))
                 .collect(),
         )
     }
 
-    fn text(names: Vec<Name>) -> String {
-        names.iter().map(Name::to_string).collect::<Vec<_>>().join(" ")
+    fn text(names: Vec<FileName>) -> String {
+        names
+            .iter()
+            .map(FileName::to_string)
+            .collect::<Vec<_>>()
+            .join(" ")
     }
 
     #[test]
     fn an_interrupted_merge_counts_nothing_twice() {
         let catalog = catalog("0-1-1.part 0-1-2.part 0-1-2.fine 0-1-3.part 0-2-9.part");
-        let slice = Slice {
+        let slice = NodeHour {
             hour: 0,
             origin: NodeId::new(1),
         };
-        assert_eq!(text(catalog.sources(slice, Width::Fine)), "0-1-2.fine 0-1-3.part");
         assert_eq!(
-            text(catalog.sources(slice, Width::Hour)),
+            text(catalog.sources(slice, BinWidth::Fine)),
+            "0-1-2.fine 0-1-3.part"
+        );
+        assert_eq!(
+            text(catalog.sources(slice, BinWidth::Hour)),
             "0-1-1.part 0-1-2.part 0-1-3.part"
         );
         assert_eq!(catalog.next_merge(RETENTION, 3_700, 3_600), None);
         assert_eq!(
             catalog.next_merge(RETENTION, 3_900, 3_800),
-            Some((slice, Width::Hour))
+            Some((slice, BinWidth::Hour))
         );
         assert_eq!(catalog.obsolete(RETENTION, 3_900), []);
     }
@@ -264,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn both_resolutions_give_up_their_oldest_files() {
+    fn size_limit_deletes_the_oldest_files_of_both_resolutions() {
         let catalog =
             catalog("0-1-1.hourly 360000-1-2.hourly 2160000-1-3.fine 2160000-1-3.hourly 2232000-1-4.part");
         assert_eq!(
@@ -275,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn only_exact_names_are_taken() {
+    fn only_canonical_file_names_are_accepted() {
         for name in [
             "../0-1-1.part",
             "0-1-1.part/..",
@@ -284,7 +297,7 @@ mod tests {
             "1-1-1.part",
             "0-1-1.new",
         ] {
-            assert_eq!(Name::parse(name), None, "{name}");
+            assert_eq!(FileName::parse(name), None, "{name}");
         }
     }
 }

@@ -11,13 +11,13 @@ const HEADROOM: f64 = 0.8;
 
 /// Tracks the CPU time of probing, and derives the slowdown factor.
 #[derive(Debug)]
-pub struct Budget {
+pub struct CpuBudget {
     /// The cores that probing would use without a slowdown.
     demand: f64,
     slowdown: u16,
 }
 
-impl Default for Budget {
+impl Default for CpuBudget {
     fn default() -> Self {
         Self {
             demand: 0.0,
@@ -26,7 +26,7 @@ impl Default for Budget {
     }
 }
 
-impl Budget {
+impl CpuBudget {
     /// Takes the time that probing has `used` during `elapsed`, and returns the factor for all intervals.
     pub fn update(&mut self, used: Duration, elapsed: Duration, percent: u32) -> u16 {
         let cores = used.as_secs_f64() / elapsed.as_secs_f64().max(f64::EPSILON);
@@ -51,7 +51,7 @@ mod tests {
 
     #[test]
     fn probing_settles_within_its_budget_and_recovers() {
-        let (mut budget, second) = (Budget::default(), Duration::from_secs(1));
+        let (mut budget, second) = (CpuBudget::default(), Duration::from_secs(1));
         let mut run = |demand_ms: u64, seconds| {
             let step = |_| {
                 budget.update(

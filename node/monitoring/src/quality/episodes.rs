@@ -1,13 +1,14 @@
-//! Finds the periods in which a line had loss or high latency, and whether its LAC had them too. This module does no I/O.
+//! Finds the periods in which a line had loss or high latency, and whether its LAC had them too. This module
+//! does no I/O.
 
 use std::ops::RangeInclusive;
 
-use super::{Bin, Series, Width};
+use super::{Bin, BinWidth, Series};
 
 /// This many consecutive good bins end an episode.
 const GOOD_BINS: usize = 4;
 /// An episode is ongoing if its last bad bin began within this time.
-const CURRENT_S: u64 = 3 * Width::Fine.seconds();
+const CURRENT_S: u64 = 3 * BinWidth::Fine.seconds();
 /// An episode with fewer lost probes, or a lower loss ratio, is not reported.
 const LOST_MIN: u64 = 3;
 const LOSS_MIN: f64 = 0.005;
@@ -40,7 +41,7 @@ pub fn loss(line: &Series, lac: &Series, now_s: u64) -> Option<Episode> {
         .into_iter()
         .filter(is_notable)
         .max_by_key(|it| (it.is_current, it.sum.lost))?;
-    let others = compare(&mut episode, line, lac);
+    let others = compare_with_other_lines(&mut episode, line, lac);
     let share = |part: f64, whole: f64| part * SHARED_BY_ONE_IN as f64 >= whole;
     episode.is_shared = episode.other_lossy_lines >= 2
         && share(episode.other_lossy_lines as f64, episode.other_lines as f64)
@@ -56,7 +57,7 @@ pub fn delay(line: &Series, lac: &Series, now_s: u64) -> Option<(Episode, u64)> 
     let mut episode = periods(line, now_s, is_high)
         .into_iter()
         .max_by_key(|it| (it.is_current, it.sum.seconds))?;
-    let others = compare(&mut episode, line, lac);
+    let others = compare_with_other_lines(&mut episode, line, lac);
     let rise = |bin: &Bin, usual: Option<u64>| {
         mean_us(bin)
             .zip(usual)
@@ -92,13 +93,13 @@ fn periods(line: &Series, now_s: u64, is_bad: impl Fn(&Bin) -> bool) -> Vec<Epis
             is_shared: false,
         }
     };
-    let is_near = |one: &u64, next: &u64| next - one <= GOOD_BINS as u64 * Width::Fine.seconds();
+    let is_near = |one: &u64, next: &u64| next - one <= GOOD_BINS as u64 * BinWidth::Fine.seconds();
     bad.chunk_by(is_near).map(episode).collect()
 }
 
 /// Stores in `episode` how many other lines of the LAC were measured and lossy in its median bin. Returns
 /// those lines' probes and replies over the whole episode.
-fn compare(episode: &mut Episode, line: &Series, lac: &Series) -> Bin {
+fn compare_with_other_lines(episode: &mut Episode, line: &Series, lac: &Series) -> Bin {
     let others = |(start, all): (&u64, &Bin)| {
         let own = line.0.get(start).filter(|own| own.probes > 0)?;
         Some((
@@ -152,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn loss_is_dated_and_compared_with_the_other_lines() {
+    fn loss_episode_has_a_time_range_and_is_compared_with_other_lines() {
         let line = line(60..100, bin(4, 10));
         let shared = loss(&line, &lac(&line, 213), NOW).unwrap();
         assert_eq!(

@@ -11,7 +11,7 @@ use holdfast_protocol::TunnelId;
 use holdfast_runtime::members::Members;
 use holdfast_runtime::table::indexes::directory::TunnelFacts;
 
-use super::loss_attribution::{Fault, Trust, View};
+use super::loss_attribution::{ClusterFaults, Fault, LossAttribution};
 use super::messages::Message;
 use super::prober_election::Candidate;
 use super::{Quality, lock};
@@ -19,15 +19,15 @@ use super::{Quality, lock};
 /// If no packet of a tunnel arrives for this long, its packets may be arriving at another node. This is
 /// longer than the gap from one lost probe on a tunnel's only line, and shorter than the probe timeout of 4
 /// seconds.
-const SILENT_AFTER: Duration = Duration::from_secs(2);
+const TUNNEL_IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the permission to count loss is valid. It expires because this thread may stall while the packet
 /// threads keep probing.
-const VERDICT_LASTS: Duration = Duration::from_secs(3);
+const LOSS_COUNTING_VALIDITY: Duration = Duration::from_secs(3);
 
 /// Holds the cluster's state from the previous second, in order to detect changes.
 #[derive(Debug, Default)]
-pub struct Observer {
-    tunnels: BTreeMap<TunnelId, Trust>,
+pub struct FaultMonitor {
+    tunnels: BTreeMap<TunnelId, LossAttribution>,
     /// The conditions that determine how this node announces its routes.
     state: Option<[bool; 5]>,
     /// The members that are unreachable, but may still be running.
@@ -36,7 +36,7 @@ pub struct Observer {
     send_errors: u64,
 }
 
-impl Observer {
+impl FaultMonitor {
     pub fn update(
         &mut self,
         quality: &Quality,
@@ -50,7 +50,7 @@ impl Observer {
             let is_here = facts
                 .shared
                 .last_received()
-                .is_some_and(|at| now < at + SILENT_AFTER);
+                .is_some_and(|at| now < at + TUNNEL_IDLE_TIMEOUT);
             let hears = |it: &&Candidate| it.node != me && it.claims.get(id).is_some_and(|claim| claim.hears);
             let receivers = candidates
                 .iter()
@@ -60,13 +60,13 @@ impl Observer {
             let mut trust = before.remove(id).unwrap_or_default();
             let until = trust
                 .update(now, &view, receivers.collect())
-                .then_some(now + VERDICT_LASTS);
+                .then_some(now + LOSS_COUNTING_VALIDITY);
             facts.shared.count_loss_until(until.unwrap_or_default());
             self.tunnels.insert(*id, trust);
         }
     }
 
-    fn view(&mut self, quality: &Quality, me: NodeId, now: Duration) -> View {
+    fn view(&mut self, quality: &Quality, me: NodeId, now: Duration) -> ClusterFaults {
         let shards = quality.common.dataplane.totals();
         let dropped = |reason| shards.iter().map(|shard| shard.dropped(reason)).sum::<u64>();
         let drops = [DropReason::Backlog, DropReason::SocketFull, DropReason::PassFull]
@@ -77,9 +77,9 @@ impl Observer {
             quality.send_to_all(&Message::Dropped(()));
         }
         let send_errors = dropped(DropReason::SendFailed);
-        let mut view = View {
+        let mut view = ClusterFaults {
             has_send_errors: replace(&mut self.send_errors, send_errors) < send_errors,
-            ..View::default()
+            ..ClusterFaults::default()
         };
         if let Some(members) = &quality.common.members {
             let has_lease = members.has_lease();

@@ -21,7 +21,7 @@ use prost::encoding::{decode_varint, encode_varint};
 use super::Key;
 
 /// The first bytes of every file. The digit is the format version.
-const MARK: &[u8; 8] = b"HFLINE 1";
+const FILE_MAGIC: &[u8; 8] = b"HFLINE 1";
 const PAGE_BYTES: usize = 16 * 1024;
 /// A page may grow to this size to keep the lines of one user together. Splitting them would put the user's
 /// hash into the index.
@@ -45,13 +45,13 @@ pub struct Writer {
 impl Writer {
     pub fn create(path: &Path) -> io::Result<Self> {
         let mut file = File::create(path)?;
-        file.write_all(MARK)?;
+        file.write_all(FILE_MAGIC)?;
         Ok(Self {
             file,
             index: Vec::new(),
             page: Vec::new(),
             last: Key::default(),
-            written: MARK.len() as u64,
+            written: FILE_MAGIC.len() as u64,
             synced: 0,
         })
     }
@@ -96,7 +96,7 @@ impl Writer {
 
     fn finish_page(&mut self) -> io::Result<()> {
         if !self.page.is_empty() {
-            let page = seal(&self.page, PAGE_HEADER + self.page.len());
+            let page = build_page(&self.page, PAGE_HEADER + self.page.len());
             self.file.write_all(&page)?;
             self.written += page.len() as u64;
             self.page.clear();
@@ -120,16 +120,18 @@ pub struct Reader {
 
 impl Reader {
     pub fn open(path: &Path) -> io::Result<Self> {
-        Self::of(File::open(path)?)
+        Self::from_file(File::open(path)?)
     }
 
-    fn of(file: File) -> io::Result<Self> {
+    fn from_file(file: File) -> io::Result<Self> {
         let trailer_at = file.metadata()?.len().checked_sub(TRAILER).ok_or_else(damaged)?;
         let trailer = read(&file, trailer_at, TRAILER)?;
-        let index_bytes = u64::from(word(&trailer)) * INDEX_ENTRY as u64;
+        let index_bytes = u64::from(read_u32(&trailer)) * INDEX_ENTRY as u64;
         let end = trailer_at.checked_sub(index_bytes).ok_or_else(damaged)?;
         let index = read(&file, end, index_bytes)?;
-        if read(&file, 0, MARK.len() as u64)? != MARK || crc32c::crc32c(&index) != word(&trailer[4..]) {
+        if read(&file, 0, FILE_MAGIC.len() as u64)? != FILE_MAGIC
+            || crc32c::crc32c(&index) != read_u32(&trailer[4..])
+        {
             return Err(damaged());
         }
         let entry = |entry: &[u8; INDEX_ENTRY]| {
@@ -175,7 +177,7 @@ impl Reader {
     }
 
     /// The offset and the size of a page.
-    fn place(&self, number: usize) -> io::Result<(u64, u64)> {
+    fn page_location(&self, number: usize) -> io::Result<(u64, u64)> {
         let (start, end) = (
             self.index[number].1,
             self.index.get(number + 1).map_or(self.end, |next| next.1),
@@ -188,19 +190,19 @@ impl Reader {
 
     /// The records of a page.
     fn page(&self, number: usize) -> io::Result<Vec<u8>> {
-        let (start, size) = self.place(number)?;
+        let (start, size) = self.page_location(number)?;
         let mut page = read(&self.file, start, size)?;
-        if crc32c::crc32c(&page[4..]) != word(&page) {
+        if crc32c::crc32c(&page[4..]) != read_u32(&page) {
             return Err(damaged());
         }
-        page.truncate(PAGE_HEADER + word(&page[4..]) as usize);
+        page.truncate(PAGE_HEADER + read_u32(&page[4..]) as usize);
         Ok(page.split_off(PAGE_HEADER))
     }
 }
 
 /// Overwrites the records in a range, and any damaged page that may have held one.
 pub fn erase(path: &Path, keys: &RangeInclusive<Key>) -> io::Result<()> {
-    let reader = Reader::of(OpenOptions::new().read(true).write(true).open(path)?)?;
+    let reader = Reader::from_file(OpenOptions::new().read(true).write(true).open(path)?)?;
     let mut has_changed = false;
     for number in reader.pages(keys) {
         let (page, mut kept) = (reader.page(number).ok(), Vec::new());
@@ -210,8 +212,10 @@ pub fn erase(path: &Path, keys: &RangeInclusive<Key>) -> io::Result<()> {
             .filter(|(key, _)| !keys.contains(key));
         others.for_each(|(key, series)| put_record(&mut kept, key, series));
         if page.as_ref() != Some(&kept) {
-            let (start, size) = reader.place(number)?;
-            reader.file.write_all_at(&seal(&kept, size as usize), start)?;
+            let (start, size) = reader.page_location(number)?;
+            reader
+                .file
+                .write_all_at(&build_page(&kept, size as usize), start)?;
             has_changed = true;
         }
     }
@@ -244,7 +248,7 @@ pub fn damaged() -> io::Error {
 }
 
 /// Builds a page of `size` bytes from these records, with header, padding and checksum.
-fn seal(records: &[u8], size: usize) -> Vec<u8> {
+fn build_page(records: &[u8], size: usize) -> Vec<u8> {
     let mut page = [&[0; 4], &(records.len() as u32).to_le_bytes(), records].concat();
     page.resize(size, 0);
     let crc = crc32c::crc32c(&page[4..]);
@@ -252,7 +256,7 @@ fn seal(records: &[u8], size: usize) -> Vec<u8> {
     page
 }
 
-fn word(bytes: &[u8]) -> u32 {
+fn read_u32(bytes: &[u8]) -> u32 {
     u32::from_le_bytes(*bytes.first_chunk().expect("the caller has checked the length"))
 }
 
@@ -309,7 +313,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(64))]
         #[test]
-        fn damage_is_an_error_and_never_a_wrong_figure(at in any::<prop::sample::Index>(), from_end in 0usize..80, kind in 0..3) {
+        fn corruption_gives_an_error_and_never_wrong_data(at in any::<prop::sample::Index>(), from_end in 0usize..80, kind in 0..3) {
             let file = tempfile::NamedTempFile::new().unwrap();
             write(file.path(), 20);
             let mut bytes = std::fs::read(file.path()).unwrap();

@@ -12,7 +12,7 @@ use holdfast_cluster::NodeId;
 
 /// How long loss counting stays suspended after a fault has ended. Each line is visited once per second, and
 /// must see the suspension.
-const DOUBT_LASTS: Duration = Duration::from_millis(1_500);
+const SUSPENSION_HOLD_TIME: Duration = Duration::from_millis(1_500);
 /// How long loss counting is suspended after a route change in a partition. Partitioned members change their
 /// announcements one after the other, and in between one of them receives all tunnels. A longer detour is
 /// detected because no packets arrive.
@@ -29,7 +29,7 @@ pub enum Fault {
 
 /// This node's view of the cluster's faults in one second.
 #[derive(Debug, Default)]
-pub struct View {
+pub struct ClusterFaults {
     pub faults: BTreeMap<NodeId, Fault>,
     /// This node has no route to the LACs, or the announcement of this node or of an unreachable member is changing.
     pub is_unsettled: bool,
@@ -39,16 +39,16 @@ pub struct View {
 
 /// Tracks for one tunnel whether unanswered probes can be counted as loss.
 #[derive(Debug, Default)]
-pub struct Trust {
+pub struct LossAttribution {
     /// The members that last received the tunnel's packets.
     receivers: BTreeSet<NodeId>,
     doubt_until: Duration,
 }
 
-impl Trust {
+impl LossAttribution {
     /// Updates the state with the members that now receive the tunnel's packets. Returns whether unanswered
     /// probes are counted as loss.
-    pub fn update(&mut self, now: Duration, view: &View, receivers: BTreeSet<NodeId>) -> bool {
+    pub fn update(&mut self, now: Duration, view: &ClusterFaults, receivers: BTreeSet<NodeId>) -> bool {
         let is_any_unreliable = view.faults.values().any(|fault| *fault == Fault::Unreliable);
         let is_known = !self.receivers.is_empty();
         let has_faulty_receiver = receivers
@@ -65,7 +65,7 @@ impl Trust {
         if view.is_unsettled && is_any_unreliable {
             self.doubt_until = now + DETOUR_MAX;
         } else if view.is_unsettled || has_faulty_receiver || is_path_unsure {
-            self.doubt_until = self.doubt_until.max(now + DOUBT_LASTS);
+            self.doubt_until = self.doubt_until.max(now + SUSPENSION_HOLD_TIME);
         }
         now >= self.doubt_until
     }
@@ -78,10 +78,10 @@ mod tests {
     /// Simulates one second per character of `receivers`: the member that receives the tunnel, or `-` for
     /// none. Member 3 has the fault from the third second on. The result has `L` for each second in which
     /// loss is counted.
-    fn verdicts(fault: Option<Fault>, receivers: &str) -> String {
-        let mut trust = Trust::default();
+    fn loss_timeline(fault: Option<Fault>, receivers: &str) -> String {
+        let mut trust = LossAttribution::default();
         let verdict = |(second, receiver): (u64, char)| {
-            let mut view = View::default();
+            let mut view = ClusterFaults::default();
             view.faults
                 .extend(fault.filter(|_| second >= 2).map(|fault| (NodeId::new(3), fault)));
             let receivers = receiver
@@ -100,23 +100,23 @@ mod tests {
 
     #[test]
     fn an_outage_is_loss_unless_an_unreliable_member_may_have_the_replies() {
-        assert_eq!(verdicts(None, "111---111"), "LLLLLLLLL");
-        assert_eq!(verdicts(Some(Fault::Down), "111---111"), "LLLLLLLLL");
-        assert_eq!(verdicts(Some(Fault::Unreliable), "111---111"), "LLL????LL");
+        assert_eq!(loss_timeline(None, "111---111"), "LLLLLLLLL");
+        assert_eq!(loss_timeline(Some(Fault::Down), "111---111"), "LLLLLLLLL");
+        assert_eq!(loss_timeline(Some(Fault::Unreliable), "111---111"), "LLL????LL");
     }
 
     #[test]
     fn the_tunnels_of_a_failed_member_have_a_gap_until_they_arrive_elsewhere() {
         for fault in [Fault::Down, Fault::Unreliable] {
-            assert_eq!(verdicts(Some(fault), "333---1111"), "LL??????LL");
-            assert_eq!(verdicts(Some(fault), "------1111"), "LL?????LLL");
-            assert_eq!(verdicts(Some(fault), "2222222222"), "LLLLLLLLLL");
+            assert_eq!(loss_timeline(Some(fault), "333---1111"), "LL??????LL");
+            assert_eq!(loss_timeline(Some(fault), "------1111"), "LL?????LLL");
+            assert_eq!(loss_timeline(Some(fault), "2222222222"), "LLLLLLLLLL");
         }
     }
 
     #[test]
-    fn a_new_announcement_in_a_partition_is_a_gap_even_if_the_tunnel_never_falls_silent() {
-        let (mut trust, mut view) = (Trust::default(), View::default());
+    fn route_change_in_a_partition_suspends_loss_counting() {
+        let (mut trust, mut view) = (LossAttribution::default(), ClusterFaults::default());
         view.faults.insert(NodeId::new(3), Fault::Unreliable);
         let counts = [0, 1, 4, 5].map(|second| {
             view.is_unsettled = second == 1;
@@ -126,15 +126,15 @@ mod tests {
     }
 
     #[test]
-    fn a_change_of_route_and_a_fault_of_this_node_are_gaps() {
-        assert_eq!(verdicts(None, "112222"), "LL??LL");
+    fn route_change_or_local_fault_suspends_loss_counting() {
+        assert_eq!(loss_timeline(None, "112222"), "LL??LL");
         for (is_unsettled, has_send_errors) in [(true, false), (false, true)] {
-            let view = View {
+            let view = ClusterFaults {
                 is_unsettled,
                 has_send_errors,
-                ..View::default()
+                ..ClusterFaults::default()
             };
-            assert!(!Trust::default().update(Duration::ZERO, &view, BTreeSet::new()));
+            assert!(!LossAttribution::default().update(Duration::ZERO, &view, BTreeSet::new()));
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use super::packed::Packed;
+use super::packed::PackedBin;
 use super::{Bin, Key};
 
 /// The maximum number of finished blocks that wait for a slow disk. Above it, the oldest is dropped.
@@ -17,12 +17,12 @@ pub struct Block {
     pub start: u64,
     /// How much of the period has been recorded.
     pub seconds: u64,
-    pub bins: BTreeMap<Key, Packed>,
+    pub bins: BTreeMap<Key, PackedBin>,
 }
 
 /// The block that is being recorded, and the finished blocks that wait to be written.
 #[derive(Debug, Default)]
-pub struct Memory {
+pub struct BinBuffer {
     pub open: Block,
     /// The finished blocks, oldest first.
     pub unwritten: VecDeque<Arc<Block>>,
@@ -41,7 +41,7 @@ impl Block {
         // Several sessions can have the same key.
         bin.seconds = bin.seconds.min(self.seconds.max(more.seconds));
         bin.foreign_seconds = bin.foreign_seconds.min(bin.seconds);
-        *packed = Packed::of(bin);
+        *packed = PackedBin::of(bin);
         [0, 1].map(|at| counts(&bin)[at] - counts(&before)[at])
     }
 
@@ -49,7 +49,7 @@ impl Block {
     pub fn add_group(&mut self, key: Key, more: Bin, lines: [i64; 2]) {
         let packed = self.bins.entry(key).or_default();
         let bin = packed.bin();
-        *packed = Packed::of(Bin {
+        *packed = PackedBin::of(Bin {
             lines: bin.lines.saturating_add_signed(lines[0]),
             lossy_lines: bin.lossy_lines.saturating_add_signed(lines[1]),
             ..bin.then(more)
@@ -57,7 +57,7 @@ impl Block {
     }
 }
 
-impl Memory {
+impl BinBuffer {
     /// Finishes the open block and starts a new one. Returns the number of bins dropped because the queue was
     /// full.
     pub fn rotate(&mut self, start: u64) -> usize {

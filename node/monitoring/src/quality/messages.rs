@@ -14,9 +14,9 @@ pub enum Message {
     #[prost(bytes, tag = "1")]
     Claims(Vec<u8>),
     #[prost(message, tag = "2")]
-    Question(Question),
+    Question(SeriesQuery),
     #[prost(message, tag = "3")]
-    Answer(Answer),
+    Answer(SeriesReply),
     #[prost(message, tag = "4")]
     Chunk(Chunk),
     #[prost(message, tag = "5")]
@@ -28,7 +28,7 @@ pub enum Message {
 
 /// A request for the series in a range of keys.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct Question {
+pub struct SeriesQuery {
     #[prost(fixed64, tag = "1")]
     pub number: u64,
     /// The first and last key of the range: 16 bytes each, little-endian.
@@ -48,7 +48,7 @@ pub struct Question {
 /// One chunk of the reply to a query. The concatenated chunks are records in the file format, each with the
 /// measuring node's ID before its series.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct Answer {
+pub struct SeriesReply {
     #[prost(fixed64, tag = "1")]
     pub number: u64,
     #[prost(uint64, tag = "2")]
@@ -84,7 +84,7 @@ pub struct Receipt {
 
 /// The size of a chunk. It fits into one frame, and delays a Raft message on the same connection by 0.5 ms at
 /// 1 Gbit/s.
-pub const PIECE_BYTES: usize = 60_000;
+pub const CHUNK_BYTES: usize = 60_000;
 
 impl Message {
     pub fn to_bytes(&self) -> Vec<u8> {

@@ -13,9 +13,9 @@ const INLINE_BYTES: usize = 31;
 
 /// A bin whose fields are encoded as varints. The default is an empty bin.
 #[derive(Clone, Debug, Default)]
-pub struct Packed(SmallVec<[u8; INLINE_BYTES]>);
+pub struct PackedBin(SmallVec<[u8; INLINE_BYTES]>);
 
-impl Packed {
+impl PackedBin {
     pub fn of(bin: Bin) -> Self {
         let fields: [u64; FIELDS] = [
             bin.seconds,
@@ -98,9 +98,9 @@ mod tests {
                 ignores_echoes,
                 limits_echoes: !ignores_echoes,
             };
-            assert_eq!(Packed::of(full).bin(), full);
+            assert_eq!(PackedBin::of(full).bin(), full);
         }
-        assert_eq!(Packed::default().bin(), Bin::default());
-        assert!(!Packed::of(bin(3, 40)).0.spilled());
+        assert_eq!(PackedBin::default().bin(), Bin::default());
+        assert!(!PackedBin::of(bin(3, 40)).0.spilled());
     }
 }

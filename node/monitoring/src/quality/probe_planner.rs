@@ -5,23 +5,23 @@ use std::time::Duration;
 
 use holdfast_cluster::limits::PASSED_DATAGRAMS_FROM;
 use holdfast_cluster::{Initiator, NodeId};
-use holdfast_dataplane::probe::Plan;
+use holdfast_dataplane::probe::ProbePlan;
 use holdfast_protocol::TunnelId;
 use holdfast_runtime::members::Members;
 use holdfast_runtime::table::indexes::directory::TunnelFacts;
 use holdfast_telemetry::metrics::Limit;
 
-use super::cpu_budget::Budget;
-use super::fault_monitor::Observer;
+use super::cpu_budget::CpuBudget;
+use super::fault_monitor::FaultMonitor;
 use super::messages::Message;
 use super::prober_election::{self, Candidate, Claim};
 use super::{Quality, lock};
 
 /// This node receives a tunnel's traffic if a packet has arrived within this time.
-const HEARD_WITHIN: Duration = Duration::from_secs(3);
+const RECEIVING_WINDOW: Duration = Duration::from_secs(3);
 /// A live member that sends no claims for this long is assumed to run an older release. Until then, it may be
 /// starting.
-const OLDER_AFTER: Duration = Duration::from_secs(15);
+const OLDER_RELEASE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The probe interval of a node without a quorum, for tunnels whose packets it does not receive. Another
 /// member probably probes them too, and a CPE that rate-limits echoes would drop that member's probes.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(10);
@@ -48,9 +48,9 @@ pub struct Status {
 
 /// Computes the probe plan of each tunnel.
 #[derive(Debug, Default)]
-pub struct Planner {
-    budget: Budget,
-    observer: Observer,
+pub struct ProbePlanner {
+    budget: CpuBudget,
+    observer: FaultMonitor,
     /// When the budget was last updated, and the time that probing had taken by then.
     measured: Option<(Duration, Duration)>,
     probed: BTreeSet<TunnelId>,
@@ -62,7 +62,7 @@ pub struct Planner {
     redial_until: Duration,
 }
 
-impl Planner {
+impl ProbePlanner {
     /// Updates the probe plan of each established tunnel in `tunnels`, and sends this node's claims to the
     /// other members.
     pub fn plan(&mut self, quality: &Quality, now: Duration, tunnels: &BTreeMap<TunnelId, TunnelFacts>) {
@@ -97,7 +97,7 @@ impl Planner {
             } else {
                 interval
             };
-            facts.shared.set_plan(Plan {
+            facts.shared.set_plan(ProbePlan {
                 node: published.me().get() as u32,
                 interval_s: if may_probe {
                     interval.as_secs() as u16 * status.slowdown
@@ -129,7 +129,7 @@ impl Planner {
             hears: facts
                 .shared
                 .last_received()
-                .is_some_and(|at| now < at + HEARD_WITHIN),
+                .is_some_and(|at| now < at + RECEIVING_WINDOW),
             probes: self.probed.contains(id),
         };
         tunnels
@@ -162,7 +162,10 @@ impl Planner {
             .into_iter()
             .map(|node| (node, self.silent.get(&node).copied().unwrap_or(now)))
             .collect();
-        let older = self.silent.iter().find(|(_, since)| now >= **since + OLDER_AFTER);
+        let older = self
+            .silent
+            .iter()
+            .find(|(_, since)| now >= **since + OLDER_RELEASE_TIMEOUT);
         self.has_begun |= self.silent.is_empty() && published.version() >= PASSED_DATAGRAMS_FROM;
         match older {
             Some((node, _)) => Some(Pause::OlderMember(*node)),

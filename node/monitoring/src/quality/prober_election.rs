@@ -14,9 +14,9 @@ use holdfast_protocol::TunnelId;
 use prost::encoding::{decode_varint, encode_varint};
 
 /// Claims are ignored after this long.
-const CLAIMS_LIFE: Duration = Duration::from_secs(5);
+const CLAIMS_MAX_AGE: Duration = Duration::from_secs(5);
 /// A member is unreliable if its last claims are older than this, or if it has dropped packets within this time.
-const RECENT: Duration = Duration::from_secs(2);
+const RELIABILITY_WINDOW: Duration = Duration::from_secs(2);
 
 /// A member's claim to probe one tunnel. The sort order is the rank in the election.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,7 +82,7 @@ impl Claims {
 
     /// Whether the member's messages arrive in time, and report no dropped packets.
     pub fn is_reliable(&self, now: Duration, node: NodeId) -> bool {
-        let is_recent = |at: &Duration| now < *at + RECENT;
+        let is_recent = |at: &Duration| now < *at + RELIABILITY_WINDOW;
         self.last.get(&node).is_some_and(|(at, _)| is_recent(at))
             && !self.dropped_at.get(&node).is_some_and(is_recent)
     }
@@ -91,7 +91,7 @@ impl Claims {
     pub fn senders(&self, now: Duration) -> impl Iterator<Item = NodeId> {
         self.last
             .iter()
-            .filter(move |(_, (at, _))| now < *at + CLAIMS_LIFE)
+            .filter(move |(_, (at, _))| now < *at + CLAIMS_MAX_AGE)
             .map(|(node, _)| *node)
     }
 
@@ -171,7 +171,7 @@ mod tests {
         assert_eq!(
             (
                 heard.senders(Duration::ZERO).count(),
-                heard.senders(CLAIMS_LIFE).count()
+                heard.senders(CLAIMS_MAX_AGE).count()
             ),
             (1, 0)
         );
@@ -181,16 +181,17 @@ mod tests {
     fn a_member_is_unreliable_while_it_is_late_or_drops_packets() {
         let (mut heard, node) = (Claims::default(), NodeId::new(1));
         heard.note_drops(Duration::ZERO, node);
-        heard.take(RECENT / 2, node, Vec::new());
+        heard.take(RELIABILITY_WINDOW / 2, node, Vec::new());
         assert_eq!(
-            [RECENT / 2, RECENT, 2 * RECENT].map(|now| heard.is_reliable(now, node)),
+            [RELIABILITY_WINDOW / 2, RELIABILITY_WINDOW, 2 * RELIABILITY_WINDOW]
+                .map(|now| heard.is_reliable(now, node)),
             [false, true, false]
         );
     }
 
     proptest! {
         #[test]
-        fn any_bytes_are_at_most_as_many_claims(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
+        fn arbitrary_bytes_decode_to_at_most_one_claim_per_byte(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
             let mut heard = Claims::default();
             heard.take(Duration::ZERO, NodeId::new(1), bytes.clone());
             prop_assert!(heard.of(NodeId::new(1)).len() <= bytes.len());

@@ -11,17 +11,17 @@ use prost::encoding::{decode_varint, encode_varint};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, timeout_at};
 
-use super::messages::{Answer, Message, PIECE_BYTES, Question};
-use super::store::Holdings;
-use super::{Bin, Key, Quality, Series, Width, file, lock};
+use super::messages::{CHUNK_BYTES, Message, SeriesQuery, SeriesReply};
+use super::store::StoredSeries;
+use super::{Bin, BinWidth, Key, Quality, Series, file, lock};
 
 /// How long the other members may take to answer.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The maximum number of queued queries from other members. Further ones are dropped and counted in
 /// `orders_dropped_total`.
-const QUESTIONS_MAX: usize = 64;
+const QUEUED_QUERIES_MAX: usize = 64;
 /// The maximum number of queued reply chunks for one query.
-const PIECES_MAX: usize = 1_024;
+const QUEUED_CHUNKS_MAX: usize = 1_024;
 /// The maximum number of concurrent disk reads.
 const READS_MAX: usize = 4;
 
@@ -43,7 +43,7 @@ impl Range {
 
 /// The result of a query.
 #[derive(Debug, Default)]
-pub struct Found {
+pub struct QueryResult {
     pub series: BTreeMap<Key, Series>,
     /// The members that were asked but did not answer.
     pub missing: BTreeSet<NodeId>,
@@ -52,16 +52,16 @@ pub struct Found {
 /// The queries in progress: this node's queries that wait for replies, and the queued queries of other
 /// members.
 #[derive(Debug)]
-pub struct Exchange {
-    open: Mutex<HashMap<u64, mpsc::Sender<(NodeId, Answer)>>>,
-    questions: mpsc::Sender<(NodeId, Question)>,
-    inbox: Mutex<Option<mpsc::Receiver<(NodeId, Question)>>>,
+pub struct PendingQueries {
+    open: Mutex<HashMap<u64, mpsc::Sender<(NodeId, SeriesReply)>>>,
+    questions: mpsc::Sender<(NodeId, SeriesQuery)>,
+    inbox: Mutex<Option<mpsc::Receiver<(NodeId, SeriesQuery)>>>,
     reads: Semaphore,
 }
 
-impl Exchange {
+impl PendingQueries {
     pub fn new() -> Self {
-        let (questions, inbox) = mpsc::channel(QUESTIONS_MAX);
+        let (questions, inbox) = mpsc::channel(QUEUED_QUERIES_MAX);
         Self {
             open: Mutex::default(),
             questions,
@@ -71,13 +71,13 @@ impl Exchange {
     }
 
     /// Queues another member's query. Returns `false` if the queue is full.
-    pub fn take_question(&self, from: NodeId, question: Question) -> bool {
+    pub fn take_question(&self, from: NodeId, question: SeriesQuery) -> bool {
         self.questions.try_send((from, question)).is_ok()
     }
 
     /// Passes a reply chunk to the waiting query. Returns `false` if its queue is full. A late reply is
     /// ignored and returns `true`.
-    pub fn take_answer(&self, from: NodeId, answer: Answer) -> bool {
+    pub fn take_answer(&self, from: NodeId, answer: SeriesReply) -> bool {
         let waiting = lock(&self.open)
             .get(&answer.number)
             .filter(|it| !it.is_closed())
@@ -85,8 +85,8 @@ impl Exchange {
         waiting.is_none_or(|waiting| waiting.try_send((from, answer)).is_ok())
     }
 
-    fn expect(&self, number: u64) -> mpsc::Receiver<(NodeId, Answer)> {
-        let (sender, answers) = mpsc::channel(PIECES_MAX);
+    fn expect(&self, number: u64) -> mpsc::Receiver<(NodeId, SeriesReply)> {
+        let (sender, answers) = mpsc::channel(QUEUED_CHUNKS_MAX);
         let mut open = lock(&self.open);
         open.retain(|_, sender| !sender.is_closed());
         open.insert(number, sender);
@@ -96,26 +96,26 @@ impl Exchange {
 
 impl Quality {
     /// Returns the best bin width for a period of `seconds`.
-    pub fn width_for(&self, seconds: u64) -> Width {
+    pub fn width_for(&self, seconds: u64) -> BinWidth {
         let retention = self.retention();
         match seconds <= retention.fine_s || retention.hourly_s <= retention.fine_s {
-            true => Width::Fine,
-            false => Width::Hour,
+            true => BinWidth::Fine,
+            false => BinWidth::Hour,
         }
     }
 
     /// Returns the bins of the last `seconds`, combined from all members that reply.
-    pub async fn query(self: &Arc<Self>, range: Range, width: Width, seconds: u64) -> Found {
+    pub async fn query(self: &Arc<Self>, range: Range, width: BinWidth, seconds: u64) -> QueryResult {
         let kept = self.retention().seconds(Some(width));
         if kept == 0 {
-            return Found::default();
+            return QueryResult::default();
         }
-        let question = Question {
+        let question = SeriesQuery {
             number: rand::random(),
             first: range.keys.start().0.to_le_bytes().to_vec(),
             last: range.keys.end().0.to_le_bytes().to_vec(),
             most: range.most as u32,
-            is_hourly: width == Width::Hour,
+            is_hourly: width == BinWidth::Hour,
             since_unix_s: clock::unix().as_secs().saturating_sub(seconds.min(kept)),
         };
         let deadline = Instant::now() + MEMBER_TIMEOUT;
@@ -140,19 +140,19 @@ impl Quality {
                 holdings.extend(asked.remove(&from).map(|bytes| decode(&bytes, width)));
             }
         }
-        Found {
+        QueryResult {
             series: add_up(holdings).into_iter().take(range.most).collect(),
             missing: asked.into_keys().collect(),
         }
     }
 
-    async fn read(self: &Arc<Self>, question: &Question) -> Holdings {
+    async fn read(self: &Arc<Self>, question: &SeriesQuery) -> StoredSeries {
         let key = |bytes: &[u8]| Some(Key(u128::from_le_bytes(bytes.try_into().ok()?)));
         let Some((first, last)) = key(&question.first)
             .zip(key(&question.last))
             .filter(|(first, last)| first <= last)
         else {
-            return Holdings::new();
+            return StoredSeries::new();
         };
         let range = Range {
             keys: first..=last,
@@ -160,9 +160,9 @@ impl Quality {
         };
         let (quality, since) = (self.clone(), question.since_unix_s);
         let width = if question.is_hourly {
-            Width::Hour
+            BinWidth::Hour
         } else {
-            Width::Fine
+            BinWidth::Fine
         };
         let _turn = self.exchange.reads.acquire().await;
         // A panic has been reported already.
@@ -179,19 +179,19 @@ pub async fn serve(quality: Arc<Quality>) {
     };
     while let Some((from, question)) = inbox.recv().await {
         let bytes = encode(&quality.read(&question).await);
-        for offset in (0..bytes.len().max(1)).step_by(PIECE_BYTES) {
-            let piece = Answer {
+        for offset in (0..bytes.len().max(1)).step_by(CHUNK_BYTES) {
+            let piece = SeriesReply {
                 number: question.number,
                 offset: offset as u64,
                 size: bytes.len() as u64,
-                bytes: bytes[offset..bytes.len().min(offset + PIECE_BYTES)].to_vec(),
+                bytes: bytes[offset..bytes.len().min(offset + CHUNK_BYTES)].to_vec(),
             };
             quality.send(from, &Message::Answer(piece));
         }
     }
 }
 
-fn encode(held: &Holdings) -> Vec<u8> {
+fn encode(held: &StoredSeries) -> Vec<u8> {
     let mut out = Vec::new();
     for (key, origins) in held {
         for (origin, series) in origins {
@@ -204,8 +204,8 @@ fn encode(held: &Holdings) -> Vec<u8> {
     out
 }
 
-fn decode(bytes: &[u8], width: Width) -> Holdings {
-    let mut held = Holdings::new();
+fn decode(bytes: &[u8], width: BinWidth) -> StoredSeries {
+    let mut held = StoredSeries::new();
     for (key, mut bytes) in file::records(bytes) {
         if let Ok(origin) = decode_varint(&mut bytes) {
             held.entry(key)
@@ -219,7 +219,7 @@ fn decode(bytes: &[u8], width: Width) -> Holdings {
 }
 
 /// Selects the most complete copy of each node's bin, and sums the bins over the nodes.
-fn add_up(holdings: Vec<Holdings>) -> BTreeMap<Key, Series> {
+fn add_up(holdings: Vec<StoredSeries>) -> BTreeMap<Key, Series> {
     let fuller: fn(Bin, Bin) -> Bin =
         |one, other| std::cmp::max_by_key(other, one, |bin| (bin.seconds, bin.replies, bin.bytes));
     let mut measured = BTreeMap::<(Key, NodeId), Series>::new();
@@ -255,7 +255,7 @@ mod tests {
             let origins = parts
                 .iter()
                 .map(|(node, bin)| (NodeId::new(*node), Series([(100, *bin)].into())));
-            decode(&encode(&[(Key(5), origins.collect())].into()), Width::Fine)
+            decode(&encode(&[(Key(5), origins.collect())].into()), BinWidth::Fine)
         };
         let partial = Bin {
             seconds: 40,
@@ -274,10 +274,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_answer_can_be_read(series in prop::collection::vec(any::<u8>(), 0..200)) {
+        fn arbitrary_reply_bytes_decode_without_a_panic(series in prop::collection::vec(any::<u8>(), 0..200)) {
             let mut bytes = Vec::new();
             file::put_record(&mut bytes, Key(5), &series);
-            let all = add_up(vec![decode(&bytes, Width::Hour), decode(&bytes, Width::Hour)]);
+            let all = add_up(vec![decode(&bytes, BinWidth::Hour), decode(&bytes, BinWidth::Hour)]);
             prop_assert!(all.values().all(|found| found.0.len() <= series.len()));
         }
     }

@@ -12,13 +12,13 @@ use holdfast_io::clock;
 use holdfast_lns::rows;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_protocol::TunnelId;
-use holdfast_runtime::table::indexes::directory::{Directory, TunnelFacts, Visited};
+use holdfast_runtime::table::indexes::directory::{Directory, PrefetchedSession, TunnelFacts};
 use holdfast_telemetry::metrics::Counter;
 
-use super::memory::Memory;
-use super::probe_planner::Planner;
+use super::memory::BinBuffer;
+use super::probe_planner::ProbePlanner;
 use super::writer::Event;
-use super::{Bin, Key, Quality, Width, lock};
+use super::{Bin, BinWidth, Key, Quality, lock};
 
 /// The average number of sessions read per second. With more sessions, each is read less often, but at least
 /// every [`SAMPLE_PERIOD_MAX_S`].
@@ -35,7 +35,7 @@ pub struct Totals {
     /// Downstream and upstream.
     pub packets: [u64; 2],
     sessions: usize,
-    /// See [`Memory::add_line`].
+    /// See [`BinBuffer::add_line`].
     lines: [i64; 2],
 }
 
@@ -54,9 +54,9 @@ impl Totals {
 
 /// Runs until `stop` is closed.
 pub fn run(quality: &Quality, stop: &Receiver<()>) {
-    let (directory, mut planner) = (&quality.common.directory, Planner::default());
+    let (directory, mut planner) = (&quality.common.directory, ProbePlanner::default());
     let (mut sampled_s, mut is_last) = (clock::unix().as_secs(), false);
-    quality.store.memory().rotate(Width::Fine.start(sampled_s));
+    quality.store.memory().rotate(BinWidth::Fine.start(sampled_s));
     directory.ended().take();
     loop {
         let tunnels = established(directory);
@@ -67,7 +67,7 @@ pub fn run(quality: &Quality, stop: &Receiver<()>) {
             false => planner.plan(quality, clock::since_boot(), &tunnels),
         }
         let now_s = clock::unix().as_secs();
-        let ends_bin = is_last || Width::Fine.start(now_s) != Width::Fine.start(sampled_s);
+        let ends_bin = is_last || BinWidth::Fine.start(now_s) != BinWidth::Fine.start(sampled_s);
         let period_s =
             (directory.sessions().div_ceil(SAMPLES_PER_SECOND) as u64).clamp(1, SAMPLE_PERIOD_MAX_S);
         if ends_bin || now_s.abs_diff(sampled_s) >= period_s {
@@ -75,7 +75,7 @@ pub fn run(quality: &Quality, stop: &Receiver<()>) {
             sampled_s = now_s;
         }
         if ends_bin {
-            let dropped = quality.store.memory().rotate(Width::Fine.start(now_s));
+            let dropped = quality.store.memory().rotate(BinWidth::Fine.start(now_s));
             quality
                 .common
                 .metrics
@@ -105,14 +105,14 @@ fn sample(quality: &Quality, tunnels: BTreeMap<TunnelId, TunnelFacts>, seconds: 
     let (ids, mut tunnels): (Vec<_>, Vec<_>) = tunnels.into_iter().unzip();
     // After a suspension or a clock step, the results cannot be assigned to bins.
     let is_kept = quality.retention().seconds(None) > 0;
-    let seconds = seconds.filter(|seconds| is_kept && *seconds <= Width::Fine.seconds());
+    let seconds = seconds.filter(|seconds| is_kept && *seconds <= BinWidth::Fine.seconds());
     quality.store.memory().open.seconds += seconds.unwrap_or(0);
     let mut by_tunnel = vec![Totals::default(); tunnels.len()];
     directory.walk(|batch| {
-        rows::fetch(batch.iter().map(|session| &session.row));
+        rows::prefetch(batch.iter().map(|session| &session.row));
         batch.iter().for_each(|session| session.shared.fetch_for_probe());
         let mut memory = quality.store.memory();
-        for Visited {
+        for PrefetchedSession {
             ids: (tunnel, _),
             row,
             shared,
@@ -186,7 +186,7 @@ fn read(
     shared: &SessionShared,
     is_own: bool,
     seconds: Option<u64>,
-    memory: &mut Memory,
+    memory: &mut BinBuffer,
 ) -> Totals {
     let kind = SessionKind::of(row);
     if !kind.is_listed() {
@@ -196,7 +196,7 @@ fn read(
     shared.meter.remember(&reading, seconds.unwrap_or(1));
     let is_online = row.is_open() || kind.next_lns().is_some();
     let seconds = seconds.filter(|_| reading != Default::default() || (is_online && is_own));
-    let bin = Bin::of(&reading, seconds.unwrap_or(0), is_own);
+    let bin = Bin::from_reading(&reading, seconds.unwrap_or(0), is_own);
     Totals {
         lines: seconds
             .map(|_| memory.add_line(Key::of_session(row), bin))

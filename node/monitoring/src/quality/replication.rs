@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 
-use super::catalog::{Entry, Name};
-use super::messages::{Chunk, PIECE_BYTES, Receipt};
+use super::catalog::{Entry, FileName};
+use super::messages::{CHUNK_BYTES, Chunk, Receipt};
 use super::store::Store;
 use super::{Key, file};
 
@@ -24,7 +24,7 @@ const RECEIPT_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_AFTER: Duration = Duration::from_secs(30);
 /// How long after `forget` the user is also erased from incoming files, because the sender may receive that
 /// request later.
-const FORGOTTEN_FOR: Duration = Duration::from_secs(600);
+const ERASE_INCOMING_FOR: Duration = Duration::from_secs(600);
 /// An incoming file is synced after this many chunks, so that a sync of the Raft log never waits for much
 /// data.
 const UNSYNCED_CHUNKS_MAX: u64 = 16;
@@ -42,7 +42,7 @@ pub struct Sender {
 
 #[derive(Debug)]
 struct Transfer {
-    name: Name,
+    name: FileName,
     to: NodeId,
     file: File,
     size: u64,
@@ -79,7 +79,7 @@ impl Sender {
             name: transfer.name.to_string(),
             offset: transfer.sent,
             size: transfer.size,
-            bytes: vec![0; PIECE_BYTES.min((transfer.size - transfer.sent) as usize)],
+            bytes: vec![0; CHUNK_BYTES.min((transfer.size - transfer.sent) as usize)],
         };
         transfer.file.read_exact_at(&mut chunk.bytes, chunk.offset)?;
         transfer.sent += chunk.bytes.len() as u64;
@@ -165,13 +165,13 @@ impl Sender {
 /// The receiving side.
 #[derive(Debug, Default)]
 pub struct Receiver {
-    arriving: BTreeMap<NodeId, Arriving>,
+    arriving: BTreeMap<NodeId, IncomingFile>,
     forgotten: Vec<(RangeInclusive<Key>, Duration)>,
 }
 
 #[derive(Debug)]
-struct Arriving {
-    name: Name,
+struct IncomingFile {
+    name: FileName,
     file: File,
     written: u64,
 }
@@ -205,7 +205,7 @@ impl Receiver {
             .into_iter()
             .for_each(|from| self.abandon(store, from));
         self.forgotten.retain(|(_, until)| now < *until);
-        self.forgotten.push((keys, now + FORGOTTEN_FOR));
+        self.forgotten.push((keys, now + ERASE_INCOMING_FOR));
     }
 
     fn abandon(&mut self, store: &Store, from: NodeId) {
@@ -215,14 +215,14 @@ impl Receiver {
     }
 
     fn write(&mut self, store: &Store, from: NodeId, chunk: &Chunk) -> io::Result<u64> {
-        let name = Name::parse(&chunk.name)
+        let name = FileName::parse(&chunk.name)
             .filter(|name| name.slice.origin == from)
             .ok_or_else(file::damaged)?;
         if chunk.offset == 0 {
             let file = File::create(store.unfinished(from))?;
             self.arriving.insert(
                 from,
-                Arriving {
+                IncomingFile {
                     name,
                     file,
                     written: 0,
@@ -237,7 +237,7 @@ impl Receiver {
         arriving.file.write_all(&chunk.bytes)?;
         arriving.written += chunk.bytes.len() as u64;
         let (bytes, is_local) = (arriving.written, false);
-        if bytes >= chunk.size || bytes.is_multiple_of(UNSYNCED_CHUNKS_MAX * PIECE_BYTES as u64) {
+        if bytes >= chunk.size || bytes.is_multiple_of(UNSYNCED_CHUNKS_MAX * CHUNK_BYTES as u64) {
             arriving.file.sync_data()?;
         }
         if bytes >= chunk.size {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use prost::encoding::{decode_varint, encode_varint};
 
-use super::{Bin, Key, Width};
+use super::{Bin, BinWidth, Key};
 
 /// The apparent overlap that is tolerated between two sessions of one line in a bin. Sessions are sampled at
 /// intervals, and a stale session ends only when its successor logs in.
@@ -35,26 +35,26 @@ impl Series {
     /// offset is relative to `base`.
     pub(super) fn encode(&self, mut base: u64, out: &mut Vec<u8>) {
         for (start, bin) in self.0.range(base..) {
-            encode_varint((start - base) / Width::Fine.seconds(), out);
+            encode_varint((start - base) / BinWidth::Fine.seconds(), out);
             bin.encode(out);
             base = *start;
         }
     }
 
     /// Adds what [`Self::encode`] has written, in bins of this width.
-    pub(super) fn read(&mut self, mut start: u64, mut bytes: &[u8], width: Width) -> Option<()> {
+    pub(super) fn read(&mut self, mut start: u64, mut bytes: &[u8], width: BinWidth) -> Option<()> {
         while !bytes.is_empty() {
             start = start.checked_add(
                 decode_varint(&mut bytes)
                     .ok()?
-                    .checked_mul(Width::Fine.seconds())?,
+                    .checked_mul(BinWidth::Fine.seconds())?,
             )?;
             self.add(width.start(start), Bin::decode(&mut bytes)?, Bin::then);
         }
         Some(())
     }
 
-    fn overlaps(&self, other: &Self, width: Width) -> bool {
+    fn overlaps(&self, other: &Self, width: BinWidth) -> bool {
         let is_too_long = |(start, bin): (&u64, &Bin)| {
             let more = other.0.get(start).map_or(0, |bin| bin.seconds);
             bin.seconds.saturating_add(more) > width.seconds() + OVERLAP_S && more > 0
@@ -65,7 +65,7 @@ impl Series {
 
 /// Builds the series of a line from all series of its user. Some LACs identify a line differently after a
 /// redial, so the user's other series are joined to it, unless they were online at the same time.
-pub fn of_line(key: Key, of_user: &BTreeMap<Key, Series>, width: Width) -> Series {
+pub fn of_line(key: Key, of_user: &BTreeMap<Key, Series>, width: BinWidth) -> Series {
     let mut line = of_user.get(&key).cloned().unwrap_or_default();
     let others = of_user.range(key.siblings()).filter(|(other, _)| **other != key);
     let others: Vec<&Series> = others.map(|(_, series)| series).collect();
@@ -92,12 +92,12 @@ mod tests {
     }
 
     #[test]
-    fn fine_bins_are_read_as_they_are_or_by_the_hour() {
+    fn fine_bins_decode_unchanged_or_summed_by_hour() {
         let (fine, mut bytes) = (series(70..74), Vec::new());
         fine.encode(3_600, &mut bytes);
         let [mut same, mut hourly] = [Series::default(), Series::default()];
-        same.read(3_600, &bytes, Width::Fine).unwrap();
-        hourly.read(3_600, &bytes, Width::Hour).unwrap();
+        same.read(3_600, &bytes, BinWidth::Fine).unwrap();
+        hourly.read(3_600, &bytes, BinWidth::Hour).unwrap();
         assert_eq!(same, fine);
         assert_eq!(
             Vec::from_iter(hourly.0),
@@ -113,8 +113,8 @@ mod tests {
             (new, series(5..9)),
             (Key::of_line(b"bob", b"1"), series(20..22)),
         ]);
-        assert_eq!(of_line(new, &all, Width::Fine), series(0..9));
+        assert_eq!(of_line(new, &all, BinWidth::Fine), series(0..9));
         all.insert(second, series(3..9));
-        assert_eq!(of_line(new, &all, Width::Fine), series(5..9));
+        assert_eq!(of_line(new, &all, BinWidth::Fine), series(5..9));
     }
 }

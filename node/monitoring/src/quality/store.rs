@@ -16,23 +16,23 @@ use holdfast_cluster::NodeId;
 use holdfast_telemetry::metrics::{Counter, Metrics};
 use holdfast_telemetry::throttled;
 
-use super::catalog::{Catalog, Entry, Name, Retention, Slice};
+use super::catalog::{Catalog, Entry, FileName, NodeHour, Retention};
 use super::file::{self, Reader, Writer};
-use super::memory::{Block, Memory};
+use super::memory::{BinBuffer, Block};
 use super::query::Range;
-use super::{Bin, Key, Series, Width, lock};
+use super::{Bin, BinWidth, Key, Series, lock};
 
 const LOG_TARGET: &str = "holdfast::quality::store";
 
 /// The subdirectory of the data directory that holds the files.
-pub const FOLDER: &str = "quality";
+pub const QUALITY_DIR: &str = "quality";
 /// The suffix of a file that no other member has a copy of.
-const LOCAL: &str = ".local";
+const LOCAL_SUFFIX: &str = ".local";
 /// The suffix of a file that is being written.
-const UNFINISHED: &str = ".new";
+const TEMP_SUFFIX: &str = ".new";
 
 /// The series that one node stores, by key and then by the node that measured them.
-pub type Holdings = BTreeMap<Key, BTreeMap<NodeId, Series>>;
+pub type StoredSeries = BTreeMap<Key, BTreeMap<NodeId, Series>>;
 
 /// This node's measurement files, and the bins that are not written yet.
 #[derive(Debug)]
@@ -42,7 +42,7 @@ pub struct Store {
     metrics: Arc<Metrics>,
     /// Held while files are read, so that none is replaced or erased meanwhile. Lock it before `memory`.
     catalog: RwLock<Catalog>,
-    memory: Mutex<Memory>,
+    memory: Mutex<BinBuffer>,
     warning: Mutex<Option<String>>,
     is_closing: AtomicBool,
 }
@@ -68,11 +68,11 @@ impl Store {
         for entry in fs::read_dir(&self.folder)? {
             let entry = entry?;
             let text = entry.file_name().to_string_lossy().into_owned();
-            let local = text.strip_suffix(LOCAL);
-            if let Some(name) = Name::parse(local.unwrap_or(&text)) {
+            let local = text.strip_suffix(LOCAL_SUFFIX);
+            if let Some(name) = FileName::parse(local.unwrap_or(&text)) {
                 let (bytes, is_local) = (entry.metadata()?.len(), local.is_some());
                 found.0.insert(name, Entry { bytes, is_local });
-            } else if text.ends_with(UNFINISHED) {
+            } else if text.ends_with(TEMP_SUFFIX) {
                 fs::remove_file(entry.path())?;
             }
         }
@@ -84,7 +84,7 @@ impl Store {
         self.catalog.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub fn memory(&self) -> MutexGuard<'_, Memory> {
+    pub fn memory(&self) -> MutexGuard<'_, BinBuffer> {
         lock(&self.memory)
     }
 
@@ -108,12 +108,12 @@ impl Store {
 
     /// Reads the series that `range` selects, in bins of this width from `since` on. Damaged files are
     /// skipped and counted.
-    pub fn read(&self, range: &Range, width: Width, since: u64) -> Holdings {
-        let (catalog, mut held) = (self.catalog(), Holdings::new());
+    pub fn read(&self, range: &Range, width: BinWidth, since: u64) -> StoredSeries {
+        let (catalog, mut held) = (self.catalog(), StoredSeries::new());
         for slice in catalog.slices().into_iter().filter(|slice| slice.end() > since) {
             for name in catalog.sources(slice, width) {
                 let take = |key, bytes: &[u8]| {
-                    let series = admit(&mut held, range, key, slice.origin)?;
+                    let series = series_within_limit(&mut held, range, key, slice.origin)?;
                     series.read(slice.hour, bytes, width);
                     ControlFlow::Continue(())
                 };
@@ -124,7 +124,11 @@ impl Store {
         }
         for block in self.memory().blocks() {
             let _ = block.bins.range(range.keys.clone()).try_for_each(|(key, bin)| {
-                admit(&mut held, range, *key, self.me)?.add(width.start(block.start), bin.bin(), Bin::then);
+                series_within_limit(&mut held, range, *key, self.me)?.add(
+                    width.start(block.start),
+                    bin.bin(),
+                    Bin::then,
+                );
                 ControlFlow::Continue(())
             });
         }
@@ -137,8 +141,8 @@ impl Store {
     /// Writes a block as a part. Its serial number is at least `now_ms`, so it exceeds those that this node
     /// used before losing a disk.
     pub fn write(&self, block: &Arc<Block>, now_ms: u64) -> io::Result<()> {
-        let slice = Slice {
-            hour: Width::Hour.start(block.start),
+        let slice = NodeHour {
+            hour: BinWidth::Hour.start(block.start),
             origin: self.me,
         };
         let own = self
@@ -148,7 +152,7 @@ impl Store {
             .filter(|name| name.slice == slice)
             .map(|name| name.serial)
             .max();
-        let name = Name {
+        let name = FileName {
             slice,
             serial: own.map_or(0, |serial| serial + 1).max(now_ms),
             merged: None,
@@ -177,7 +181,7 @@ impl Store {
 
     /// Merges the source files of `slice` into one file, with one page of each source in memory. With
     /// `wants_copy`, the new file is replicated even if its sources already were.
-    pub fn merge(&self, slice: Slice, width: Width, wants_copy: bool) -> io::Result<()> {
+    pub fn merge(&self, slice: NodeHour, width: BinWidth, wants_copy: bool) -> io::Result<()> {
         let catalog = self.catalog();
         let sources: Vec<_> = catalog
             .sources(slice, width)
@@ -211,7 +215,7 @@ impl Store {
             series.encode(slice.hour, &mut bytes);
             writer.add(key, &bytes)?;
         }
-        let name = Name {
+        let name = FileName {
             slice,
             serial: sources.iter().map(|(name, _)| name.serial).max().unwrap_or(0),
             merged: Some(width),
@@ -225,7 +229,7 @@ impl Store {
 
     /// Renames the temporary file at [`Self::unfinished`] to `name`. If a file with that name exists, the
     /// larger one is kept.
-    pub fn adopt(&self, writer: NodeId, name: Name, entry: Entry) -> io::Result<()> {
+    pub fn adopt(&self, writer: NodeId, name: FileName, entry: Entry) -> io::Result<()> {
         let mut catalog = self.catalog_mut();
         if catalog
             .0
@@ -242,7 +246,7 @@ impl Store {
     }
 
     /// Records that another member has a copy.
-    pub fn note_copied(&self, name: Name) -> io::Result<()> {
+    pub fn note_copied(&self, name: FileName) -> io::Result<()> {
         let mut catalog = self.catalog_mut();
         let Some(entry) = catalog.0.get_mut(&name) else {
             return Ok(());
@@ -256,7 +260,7 @@ impl Store {
         Ok(())
     }
 
-    pub fn delete(&self, names: &[Name]) -> io::Result<()> {
+    pub fn delete(&self, names: &[FileName]) -> io::Result<()> {
         for name in names {
             let mut catalog = self.catalog_mut();
             let Some(entry) = catalog.0.get(name) else {
@@ -294,22 +298,24 @@ impl Store {
         Ok(())
     }
 
-    pub fn path(&self, name: Name, entry: Entry) -> PathBuf {
-        self.folder
-            .join(format!("{name}{}", if entry.is_local { LOCAL } else { "" }))
+    pub fn path(&self, name: FileName, entry: Entry) -> PathBuf {
+        self.folder.join(format!(
+            "{name}{}",
+            if entry.is_local { LOCAL_SUFFIX } else { "" }
+        ))
     }
 
     /// Returns the temporary path of a file that is being written. `writer` is this node, or the member that
     /// sends a copy.
     pub fn unfinished(&self, writer: NodeId) -> PathBuf {
-        self.folder.join(format!("{writer}{UNFINISHED}"))
+        self.folder.join(format!("{writer}{TEMP_SUFFIX}"))
     }
 
     fn catalog_mut(&self) -> RwLockWriteGuard<'_, Catalog> {
         self.catalog.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn note_damage(&self, name: Name, error: &io::Error) {
+    fn note_damage(&self, name: FileName, error: &io::Error) {
         self.metrics.count(Counter::QualityDamaged);
         throttled!(
             warn,
@@ -326,10 +332,10 @@ fn is_unusable(error: &io::Error) -> bool {
     matches!(error.kind(), InvalidData | NotFound | UnexpectedEof)
 }
 
-/// Returns the series for `key`, keeping only the lowest `range.most` keys. Returns `Break` if `key` is
+/// Returns the series for `key`, keeping only the lowest `range.most` keys. Returns `LinkFailure` if `key` is
 /// beyond that limit.
-fn admit<'a>(
-    held: &'a mut Holdings,
+fn series_within_limit<'a>(
+    held: &'a mut StoredSeries,
     range: &Range,
     key: Key,
     origin: NodeId,

@@ -12,13 +12,13 @@ use holdfast_telemetry::throttled;
 
 use super::messages::{Chunk, Message, Receipt};
 use super::replication::{Receiver, Sender};
-use super::{Key, Quality, Width, lock};
+use super::{BinWidth, Key, Quality, lock};
 use crate::watchers::disk_space;
 
 const LOG_TARGET: &str = "holdfast::quality::writer";
 
 /// How often the retention, the quota and the free space are checked.
-const UPKEEP: Duration = Duration::from_secs(5);
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
 /// The free space that the series leave for the Raft log, in addition to space for two snapshots. It is twice
 /// the level at which a node warns.
 const RESERVE_BYTES: u64 = (2 * disk_space::FREE_SPACE_MIN_MIB) << 20;
@@ -58,8 +58,8 @@ pub fn run(quality: &Quality, events: &mpsc::Receiver<Event>) {
     let (mut next_upkeep, mut stop_at) = (Duration::ZERO, None);
     loop {
         if stop_at.is_none() && clock::since_boot() >= next_upkeep {
-            writer.attempt(Writer::upkeep);
-            next_upkeep = clock::since_boot() + UPKEEP;
+            writer.attempt(Writer::maintain_files);
+            next_upkeep = clock::since_boot() + MAINTENANCE_INTERVAL;
         }
         writer.attempt(Writer::write_blocks);
         writer.attempt(Writer::copy);
@@ -103,7 +103,7 @@ impl Writer<'_> {
         match event {
             Event::Chunk(from, chunk) => {
                 let make_room = |bytes| {
-                    quality.retention().seconds(None) > 0 && make_room(quality, bytes).unwrap_or(false)
+                    quality.retention().seconds(None) > 0 && free_space_for(quality, bytes).unwrap_or(false)
                 };
                 let receipt = self.receiver.take(&quality.store, from, &chunk, now, make_room);
                 quality.send(from, &Message::Receipt(receipt));
@@ -126,14 +126,14 @@ impl Writer<'_> {
         let oldest = || store.memory().unwritten.front().cloned();
         while let Some(block) = oldest() {
             let bins = block.bins.len() as u64;
-            let written = self
-                .load()
-                .and_then(|()| match make_room(quality, bins * PART_BYTES_PER_LINE)? {
-                    true => store.write(&block, clock::unix().as_millis() as u64),
-                    false => Err(io::Error::other(
-                        "there is no room; free some space, or raise [quality] megabytes",
-                    )),
-                });
+            let written =
+                self.load()
+                    .and_then(|()| match free_space_for(quality, bins * PART_BYTES_PER_LINE)? {
+                        true => store.write(&block, clock::unix().as_millis() as u64),
+                        false => Err(io::Error::other(
+                            "there is no room; free some space, or raise [quality] megabytes",
+                        )),
+                    });
             store.discard(&block);
             written.inspect_err(|_| quality.common.metrics.add(Counter::QualityDropped, bins))?;
             store.set_warning(None);
@@ -163,11 +163,11 @@ impl Writer<'_> {
 
     /// Deletes expired files and merges parts. Does at most one merge per call, so that events do not wait
     /// long.
-    fn upkeep(&mut self) -> io::Result<()> {
+    fn maintain_files(&mut self) -> io::Result<()> {
         self.load()?;
         let (quality, store, now) = (self.quality, &self.quality.store, clock::unix().as_secs());
         store.prune(quality.retention(), now)?;
-        make_room(quality, 0)?;
+        free_space_for(quality, 0)?;
         let delay = MERGE_DELAY_S + quality.common.table.published().me().get() % 10 * MERGE_STAGGER_S;
         let catalog = store.catalog();
         let Some((slice, width)) = catalog.next_merge(quality.retention(), now, now.saturating_sub(delay))
@@ -181,8 +181,9 @@ impl Writer<'_> {
             .sum();
         drop(catalog);
         // Freeing space may delete the source files.
-        if make_room(quality, bytes)? && !store.catalog().sources(slice, width).is_empty() {
-            let is_own_hour = width == Width::Hour && slice.origin == quality.common.table.published().me();
+        if free_space_for(quality, bytes)? && !store.catalog().sources(slice, width).is_empty() {
+            let is_own_hour =
+                width == BinWidth::Hour && slice.origin == quality.common.table.published().me();
             store.merge(slice, width, is_own_hour && self.sender.take_is_split(slice.hour))?;
         }
         Ok(())
@@ -192,7 +193,7 @@ impl Writer<'_> {
 /// Deletes old files until `bytes` more fit within the quota and the Raft log's reserve stays free. Returns
 /// `false` if they would not fit even with all files deleted. In that case, it deletes only what already
 /// exceeds the limits.
-fn make_room(quality: &Quality, bytes: u64) -> io::Result<bool> {
+fn free_space_for(quality: &Quality, bytes: u64) -> io::Result<bool> {
     let (common, store) = (&quality.common, &quality.store);
     let (quota_mib, used) = (common.config.load().quality.megabytes, store.catalog().bytes());
     common.metrics.set_limit(Limit::QualityDisk, quota_mib);

@@ -13,13 +13,13 @@ const LOG_TARGET: &str = "holdfast::watchers::certificate";
 const INTERVAL: Duration = Duration::from_secs(86_400);
 
 /// Checks the certificate's expiry once a day. Spawn it as a task.
-pub async fn keep(config: Arc<ArcSwap<Config>>) {
+pub async fn run(config: Arc<ArcSwap<Config>>) {
     let mut ticks = tokio::time::interval(INTERVAL);
     loop {
         ticks.tick().await;
         let config = config.load();
         let Some(cluster) = &config.cluster else { return };
-        if let Some(text) = credentials::ends_soon(cluster, config.node.id) {
+        if let Some(text) = credentials::expiry_warning(cluster, config.node.id) {
             tracing::warn!(target: LOG_TARGET, "{text}");
         }
     }

@@ -10,27 +10,27 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-const LOOK: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The delay before a rejected reload is retried. The cause may be outside the files, such as a filter that
 /// sessions still use.
-const PAUSE: Duration = Duration::from_secs(30);
+const RELOAD_RETRY_DELAY: Duration = Duration::from_secs(30);
 
 /// Identifies a version of a file: modification time (seconds, nanoseconds), size and inode. `None` if the
 /// file does not exist.
-type State = Option<(i64, i64, u64, u64)>;
+type FileVersion = Option<(i64, i64, u64, u64)>;
 
 /// Detects file changes by comparing the versions at the last load with those at the last poll.
 #[derive(Debug, Default)]
-pub struct Seen {
-    in_force: BTreeMap<PathBuf, State>,
-    last: BTreeMap<PathBuf, State>,
+pub struct FileWatcher {
+    in_force: BTreeMap<PathBuf, FileVersion>,
+    last: BTreeMap<PathBuf, FileVersion>,
     was_refused: bool,
 }
 
-impl Seen {
+impl FileWatcher {
     /// Records the current versions of `files`.
     pub fn now(files: Vec<PathBuf>) -> Self {
-        let files = look(files);
+        let files = stat_files(files);
         Self {
             in_force: files.clone(),
             last: files,
@@ -46,13 +46,13 @@ impl Seen {
     /// Waits until one of `files` has changed and then stayed the same for one poll interval.
     pub async fn until_changed(&mut self, files: impl Fn() -> Vec<PathBuf>) {
         if std::mem::take(&mut self.was_refused) {
-            sleep(PAUSE).await;
+            sleep(RELOAD_RETRY_DELAY).await;
             return;
         }
         loop {
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
             let files = files();
-            let Ok(now) = tokio::task::spawn_blocking(move || look(files)).await else {
+            let Ok(now) = tokio::task::spawn_blocking(move || stat_files(files)).await else {
                 continue;
             };
             if self.is_changed_by(now) {
@@ -61,7 +61,7 @@ impl Seen {
         }
     }
 
-    fn is_changed_by(&mut self, now: BTreeMap<PathBuf, State>) -> bool {
+    fn is_changed_by(&mut self, now: BTreeMap<PathBuf, FileVersion>) -> bool {
         // Require two equal polls, because a file may still be being written.
         let is_changed = self.in_force != now && self.last == now;
         self.last.clone_from(&now);
@@ -74,7 +74,7 @@ impl Seen {
 
 /// Reads the version of each file. Follows symbolic links, which container platforms use to swap a whole
 /// directory atomically.
-fn look(files: Vec<PathBuf>) -> BTreeMap<PathBuf, State> {
+fn stat_files(files: Vec<PathBuf>) -> BTreeMap<PathBuf, FileVersion> {
     let state = |path: &PathBuf| {
         let found = fs::metadata(path).ok()?;
         Some((found.mtime(), found.mtime_nsec(), found.len(), found.ino()))
@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_swapped_folder_is_a_change_once_it_is_left_alone() {
+    fn swapped_directory_is_detected_once_it_is_stable() {
         let folder = tempfile::tempdir().expect("a folder");
         let at = |path: &str| folder.path().join(path);
         for (version, text) in [("v1", "old"), ("v2", "new")] {
@@ -104,15 +104,18 @@ mod tests {
         }
         symlink("v1", at("data")).expect("linked");
         let files = || vec![at("data/holdfast.toml"), at("secret")];
-        let mut seen = Seen::now(files());
-        assert!(!seen.is_changed_by(look(files())));
+        let mut seen = FileWatcher::now(files());
+        assert!(!seen.is_changed_by(stat_files(files())));
         fs::remove_file(at("data")).expect("removed");
         symlink("v2", at("data")).expect("linked");
-        assert!(!seen.is_changed_by(look(files())), "somebody may still write");
-        assert!(seen.is_changed_by(look(files())));
-        assert!(!seen.is_changed_by(look(files())), "it has been read");
+        assert!(
+            !seen.is_changed_by(stat_files(files())),
+            "somebody may still write"
+        );
+        assert!(seen.is_changed_by(stat_files(files())));
+        assert!(!seen.is_changed_by(stat_files(files())), "it has been read");
         fs::write(at("secret"), "s").expect("written");
-        assert!(!seen.is_changed_by(look(files())));
-        assert!(seen.is_changed_by(look(files())));
+        assert!(!seen.is_changed_by(stat_files(files())));
+        assert!(seen.is_changed_by(stat_files(files())));
     }
 }

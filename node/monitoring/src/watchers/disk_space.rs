@@ -38,7 +38,7 @@ impl Default for DiskSpace {
 }
 
 /// Checks the free space periodically. Spawn it as a task.
-pub async fn keep(space: Arc<DiskSpace>, folder: PathBuf, metrics: Arc<Metrics>) {
+pub async fn run(space: Arc<DiskSpace>, folder: PathBuf, metrics: Arc<Metrics>) {
     metrics.set_limit(Limit::FreeSpace, FREE_SPACE_MIN_MIB);
     let mut ticks = interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -47,7 +47,7 @@ pub async fn keep(space: Arc<DiskSpace>, folder: PathBuf, metrics: Arc<Metrics>)
         let asked = folder.clone();
         // The call can block on a network file system.
         if let Ok(Some(free_mib)) = tokio::task::spawn_blocking(move || free_mib(&asked)).await {
-            space.handle_look(free_mib, &metrics);
+            space.record_free_space(free_mib, &metrics);
         }
     }
 }
@@ -63,7 +63,7 @@ pub fn free_bytes(folder: &Path) -> std::io::Result<u64> {
 }
 
 impl DiskSpace {
-    fn handle_look(&self, free_mib: u64, metrics: &Metrics) {
+    fn record_free_space(&self, free_mib: u64, metrics: &Metrics) {
         let was_low = self.is_low();
         self.free_mib.store(free_mib, Relaxed);
         metrics.set_current(Limit::FreeSpace, free_mib);
@@ -103,27 +103,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn little_space_is_a_warning_until_there_is_more() {
+    fn low_space_warns_until_space_is_freed() {
         let (space, metrics) = (DiskSpace::default(), Metrics::default());
         let hits = || metrics.limits().iter().map(|row| row.hits).sum::<u64>();
         assert_eq!(space.warning(), None);
-        space.handle_look(FREE_SPACE_MIN_MIB, &metrics);
+        space.record_free_space(FREE_SPACE_MIN_MIB, &metrics);
         assert_eq!((space.warning(), hits()), (None, 0));
         for free_mib in [FREE_SPACE_MIN_MIB - 1, 3, 0] {
-            space.handle_look(free_mib, &metrics);
+            space.record_free_space(free_mib, &metrics);
             let warning = space.warning().expect("a warning");
             assert!(warning.contains(&format!("has {free_mib} MiB left")), "{warning}");
             // The counter increases only when the free space falls below the threshold.
             assert_eq!(hits(), 1);
         }
-        space.handle_look(FREE_SPACE_MIN_MIB, &metrics);
+        space.record_free_space(FREE_SPACE_MIN_MIB, &metrics);
         assert_eq!(space.warning(), None);
-        space.handle_look(0, &metrics);
+        space.record_free_space(0, &metrics);
         assert_eq!(hits(), 2);
     }
 
     #[test]
-    fn the_volume_of_a_folder_has_a_size() {
+    fn free_space_is_known_only_for_an_existing_directory() {
         assert!(free_mib(Path::new("/")).is_some());
         assert_eq!(free_mib(Path::new("/no/such/folder")), None);
     }

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_config::{Config, LocalUse};
-use holdfast_control::actors::context::Shared;
+use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_management::api::Condition;
 use holdfast_runtime::members::Members;
-use holdfast_runtime::members::config_diff::Settings;
-use holdfast_runtime::members::fitness::{Lack, Note, View};
-use holdfast_runtime::table::Common;
+use holdfast_runtime::members::config_diff::KeyDigests;
+use holdfast_runtime::members::fitness::{AssessmentInputs, Deficiency, FitnessReport};
+use holdfast_runtime::table::RuntimeHandles;
 use holdfast_telemetry::metrics::Counter;
 use tokio::time::{Instant, sleep};
 
@@ -24,13 +24,13 @@ const INTERVAL: Duration = Duration::from_millis(250);
 const SETTINGS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Assesses this member's fitness periodically, until the task is aborted.
-pub async fn keep(shared: Arc<Shared>) {
+pub async fn run(shared: Arc<NodeHandles>) {
     let Some(members) = &shared.members else { return };
-    let (mut before, mut config) = (Note::default(), shared.config.load_full());
+    let (mut before, mut config) = (FitnessReport::default(), shared.config.load_full());
     loop {
         let previous = std::mem::replace(&mut config, shared.config.load_full());
-        let view = view(&shared, members, &config, !Arc::ptr_eq(&previous, &config));
-        let note = members.fitness().handle_view(clock::since_boot(), view);
+        let view = gather_inputs(&shared, members, &config, !Arc::ptr_eq(&previous, &config));
+        let note = members.fitness().assess(clock::since_boot(), view);
         members.send_fitness(&note);
         let wanted = members.fitness().wanted_checks();
         shared.radius.check(wanted);
@@ -41,18 +41,18 @@ pub async fn keep(shared: Arc<Shared>) {
 }
 
 /// Sends the digests of this member's configuration until its task is aborted.
-pub async fn share_settings(common: Common) {
+pub async fn send_config_digests(common: RuntimeHandles) {
     let Some(members) = &common.members else { return };
     loop {
         let config = common.config.load_full();
         let copy = config.clone();
-        let Ok(settings) = tokio::task::spawn_blocking(move || Settings::of(&copy)).await else {
+        let Ok(settings) = tokio::task::spawn_blocking(move || KeyDigests::of(&copy)).await else {
             return;
         };
         let mut due = Instant::now();
         while Arc::ptr_eq(&config, &common.config.load()) {
             if Instant::now() >= due {
-                members.share_settings(&settings);
+                members.publish_key_digests(&settings);
                 due = Instant::now() + SETTINGS_INTERVAL;
             }
             sleep(INTERVAL).await;
@@ -61,26 +61,26 @@ pub async fn share_settings(common: Common) {
 }
 
 /// Returns what a member or a standalone node is missing, such as a filter or a reachable RADIUS server.
-pub fn lacks(common: &Common, node: NodeId) -> BTreeSet<Lack> {
+pub fn lacks(common: &RuntimeHandles, node: NodeId) -> BTreeSet<Deficiency> {
     match &common.members {
         Some(members) => members.lacks(node),
         None => common
             .directory
             .missing_filters()
             .into_iter()
-            .map(|name| Lack::Filter { name })
+            .map(|name| Deficiency::Filter { name })
             .collect(),
     }
 }
 
 /// Returns the result of `lacks` as status warnings, which name the node and the effect on its tunnels.
-pub fn conditions(common: &Common, node: NodeId) -> Vec<Condition> {
+pub fn conditions(common: &RuntimeHandles, node: NodeId) -> Vec<Condition> {
     let effect = match &common.members {
         Some(members) if members.is_unfit(node) => ". Until then, other members serve its tunnels",
         Some(_) => ". It keeps its tunnels while no healthy member is better off",
         None => "",
     };
-    let describe = |lack: &Lack| {
+    let describe = |lack: &Deficiency| {
         let mut condition = lack.condition(format_args!("node {node}"));
         condition.node = node.get();
         if lack.affects_tunnels() {
@@ -91,10 +91,15 @@ pub fn conditions(common: &Common, node: NodeId) -> Vec<Condition> {
     lacks(common, node).iter().map(describe).collect()
 }
 
-fn view(shared: &Shared, members: &Members, config: &Config, is_reloaded: bool) -> View {
+fn gather_inputs(
+    shared: &NodeHandles,
+    members: &Members,
+    config: &Config,
+    is_reloaded: bool,
+) -> AssessmentInputs {
     let me = config.node.id;
     let others = members.group().all().into_iter().filter(|node| *node != me);
-    View {
+    AssessmentInputs {
         me,
         is_witness: members.is_witness(me),
         owns_groups: shared.table.published().own_groups().next().is_some(),
@@ -103,12 +108,12 @@ fn view(shared: &Shared, members: &Members, config: &Config, is_reloaded: bool) 
         has_local_users: !config.users.is_empty(),
         is_reloaded,
         missing_filters: shared.directory.missing_filters(),
-        reach: shared.radius.reach(),
+        reach: shared.radius.reachability(),
         peers: others.map(|node| (node, members.peer(node))).collect(),
     }
 }
 
-fn log_changes(shared: &Shared, before: &Note, now: &Note) {
+fn log_changes(shared: &NodeHandles, before: &FitnessReport, now: &FitnessReport) {
     for lack in now.lacks.difference(&before.lacks) {
         tracing::error!(target: LOG_TARGET, "{}", lack.text("this node"));
     }

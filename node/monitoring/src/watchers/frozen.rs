@@ -2,12 +2,12 @@
 //! and decides when a frozen node must exit. [`holdfast_runtime::members::frozen`] has the rules.
 
 use holdfast_cluster::liveness::Health;
-use holdfast_io::anycast::Standing;
+use holdfast_io::anycast::AnnouncementLevel;
 use holdfast_io::clock;
 use holdfast_management::api::TableFailure;
-use holdfast_runtime::members::frozen::{Exit, NOTE_INTERVAL, Note, Rank};
+use holdfast_runtime::members::frozen::{ExitReason, FREEZE_REPORT_INTERVAL, ForwardingRank, FreezeReport};
 
-use super::readiness::{Facts, Silence, Sources};
+use super::readiness::{NotAnnouncedReason, ReadinessInputs, ReadinessSources};
 
 const LOG_TARGET: &str = "holdfast::watchers::frozen";
 
@@ -24,7 +24,7 @@ pub fn text(failure: &TableFailure) -> String {
 
 /// Waits until this node is frozen and must exit, and returns the reason. Returns `None` at once on a
 /// standalone node.
-pub async fn keep(sources: Sources) -> Option<String> {
+pub async fn run_until_exit(sources: ReadinessSources) -> Option<String> {
     let members = sources.common.members.as_ref()?;
     let published = sources.common.table.published();
     let failure = loop {
@@ -32,12 +32,12 @@ pub async fn keep(sources: Sources) -> Option<String> {
             break failure;
         }
         if !members.frozen().is_empty() {
-            members.send_note(&Note {
+            members.send_freeze_report(&FreezeReport {
                 rank: rank(&sources.facts()),
-                ..Note::default()
+                ..FreezeReport::default()
             });
         }
-        tokio::time::sleep(NOTE_INTERVAL).await;
+        tokio::time::sleep(FREEZE_REPORT_INTERVAL).await;
     };
     tracing::error!(
         target: LOG_TARGET,
@@ -50,27 +50,32 @@ pub async fn keep(sources: Sources) -> Option<String> {
     let why = loop {
         let rank = rank(&sources.facts());
         let view = members.frozen_view(published.me(), rank);
-        match members.freeze().handle_view(clock::since_boot(), view) {
-            Some(Exit::Isolated) => break "[cluster] isolation_limit has passed",
-            Some(Exit::Replaced) => break "another member forwards the traffic",
+        match members.freeze_state().handle_view(clock::since_boot(), view) {
+            Some(ExitReason::Isolated) => break "[cluster] isolation_limit has passed",
+            Some(ExitReason::Replaced) => break "another member forwards the traffic",
             None => {}
         }
-        let turn = members.freeze().turn();
-        members.send_note(&Note {
+        let turn = members.freeze_state().turn();
+        members.send_freeze_report(&FreezeReport {
             failure: Some(failure.clone()),
             rank,
             turn,
         });
-        tokio::time::sleep(NOTE_INTERVAL).await;
+        tokio::time::sleep(FREEZE_REPORT_INTERVAL).await;
     };
     Some(format!("{}; {why}", failure.cause))
 }
 
-fn rank(facts: &Facts) -> Rank {
-    let is_unannounced = facts.silence.as_ref().is_some_and(|why| *why != Silence::Unknown);
+fn rank(facts: &ReadinessInputs) -> ForwardingRank {
+    let is_unannounced = facts
+        .silence
+        .as_ref()
+        .is_some_and(|why| *why != NotAnnouncedReason::Unknown);
     match () {
-        () if facts.is_witness || facts.standing() == Standing::Withdrawn => Rank::NotForwarding,
-        () if is_unannounced || facts.health == Health::Hung => Rank::Impaired,
+        () if facts.is_witness || facts.standing() == AnnouncementLevel::Withdrawn => {
+            ForwardingRank::NotForwarding
+        }
+        () if is_unannounced || facts.health == Health::Hung => ForwardingRank::Impaired,
         () => facts.ways.unwrap_or_default().now().into(),
     }
 }
@@ -82,49 +87,49 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_member_that_the_routers_can_use_ranks_as_high_as_a_frozen_one() {
-        let well = || Facts {
+    fn frozen_member_outranks_members_that_routers_cannot_use() {
+        let well = || ReadinessInputs {
             ways: Some(Ways {
                 lacs: Way::There,
                 core: Way::There,
             }),
             healthy_others: Some(Extent::Whole),
-            ..Facts::default()
+            ..ReadinessInputs::default()
         };
-        let frozen = Facts {
+        let frozen = ReadinessInputs {
             frozen: Some(TableFailure::default()),
             ..well()
         };
         assert_eq!(
             (frozen.standing(), rank(&frozen)),
-            (Standing::LastResort, Rank::Full)
+            (AnnouncementLevel::LastResort, ForwardingRank::Full)
         );
         assert_eq!(
-            rank(&Facts {
+            rank(&ReadinessInputs {
                 is_lonely: true,
                 ..well()
             }),
-            Rank::Full
+            ForwardingRank::Full
         );
         for facts in [
-            Facts {
+            ReadinessInputs {
                 is_isolated: true,
                 ..well()
             },
-            Facts {
+            ReadinessInputs {
                 is_loading: true,
                 ..well()
             },
-            Facts {
+            ReadinessInputs {
                 is_witness: true,
                 ..well()
             },
-            Facts {
-                silence: Some(Silence::Unheard),
+            ReadinessInputs {
+                silence: Some(NotAnnouncedReason::Unheard),
                 ..well()
             },
         ] {
-            assert!(rank(&facts) < Rank::Full, "{facts:?}");
+            assert!(rank(&facts) < ForwardingRank::Full, "{facts:?}");
         }
     }
 }

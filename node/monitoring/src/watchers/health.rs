@@ -11,12 +11,12 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use holdfast_cluster::liveness::{Health, Monitor};
-use holdfast_io::anycast::Presence;
-use holdfast_io::{Condition, Pulses, clock};
+use holdfast_io::anycast::AnycastService;
+use holdfast_io::{HealthAssessment, ThreadProgressRegistry, clock};
 use holdfast_lns::ride_through::decision::Decider;
 use holdfast_telemetry::metrics::Counter;
 
-use super::readiness::{Hindrance, Sources};
+use super::readiness::{ReadinessSources, ServiceProblem};
 use super::ride_through;
 
 const LOG_TARGET: &str = "holdfast::watchers::health";
@@ -30,7 +30,7 @@ const HUNG_CHECKS: u32 = 4;
 const WATCH_GRACE: Duration = Duration::from_secs(10);
 
 /// Returns a warning if a node with `[anycast]` has no watch process.
-pub fn unwatched(pulses: &Pulses) -> Option<String> {
+pub fn missing_watch_warning(pulses: &ThreadProgressRegistry) -> Option<String> {
     let text = "no watch process is running, so if the daemon and its parent process freeze together, the \
                 routers keep sending traffic to this node and its sessions are lost; run \"systemctl start \
                 holdfast-watch\", or run \"holdfast anycast watch\" next to BIRD";
@@ -49,7 +49,7 @@ impl HealthMonitor {
     ///
     /// # Errors
     /// The thread cannot be started.
-    pub fn start(sources: Sources, presence: Option<Arc<Presence>>) -> io::Result<Self> {
+    pub fn start(sources: ReadinessSources, presence: Option<Arc<AnycastService>>) -> io::Result<Self> {
         let (stop, stopped) = mpsc::channel();
         let thread = std::thread::Builder::new().name("health".into()).spawn(move || {
             let mut checks = Checks::default();
@@ -87,7 +87,7 @@ struct Checks {
 }
 
 impl Checks {
-    fn run(&mut self, Sources { common, pulses, .. }: &Sources) {
+    fn run(&mut self, ReadinessSources { common, pulses, .. }: &ReadinessSources) {
         let now = clock::since_boot();
         for pause in pulses.take_pauses() {
             if self.monitor.handle_pause(pause) {
@@ -105,12 +105,12 @@ impl Checks {
             .members
             .as_ref()
             .is_some_and(|members| members.is_indispensable());
-        pulses.set_condition(Condition {
+        pulses.set_condition(HealthAssessment {
             health,
             is_indispensable,
         });
         ride_through::check(&mut self.ride_through, common, health);
-        let warning = unwatched(pulses);
+        let warning = missing_watch_warning(pulses);
         if let Some(text) = warning.as_ref().filter(|_| !self.is_unwatched) {
             tracing::warn!(target: LOG_TARGET, "{text}");
         }
@@ -120,8 +120,8 @@ impl Checks {
 
 fn log_change(before: Health, health: Health, thread: Option<String>) {
     match health {
-        Health::Hung => tracing::error!(target: LOG_TARGET, thread, "{}", Hindrance::Hung.text()),
-        Health::Stalling => tracing::warn!(target: LOG_TARGET, "{}", Hindrance::Stalling.text()),
+        Health::Hung => tracing::error!(target: LOG_TARGET, thread, "{}", ServiceProblem::Hung.text()),
+        Health::Stalling => tracing::warn!(target: LOG_TARGET, "{}", ServiceProblem::Stalling.text()),
         Health::Unsteady | Health::Well if before.is_sick() => {
             tracing::info!(target: LOG_TARGET, "the threads of this node are making progress again");
         }

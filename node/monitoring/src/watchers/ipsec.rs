@@ -5,10 +5,10 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_control::actors::context::Shared;
+use holdfast_control::actors::context::NodeHandles;
 use holdfast_dataplane::ipsec::{Channels, Interface, Mark, Mode};
 use holdfast_protocol::TunnelId;
-use holdfast_runtime::messages::TunnelOrder;
+use holdfast_runtime::messages::TunnelCommand;
 use tokio::task::spawn_blocking;
 use tokio::time::MissedTickBehavior;
 
@@ -19,7 +19,7 @@ const INTERVAL: Duration = Duration::from_millis(100);
 const TICKS_PER_CHECK: u32 = 10;
 
 /// Updates the tunnels' IPsec channels periodically. Spawn it as a task.
-pub async fn keep(shared: Arc<Shared>) {
+pub async fn run(shared: Arc<NodeHandles>) {
     let mut ticks = tokio::time::interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut seen, mut successors) = (Arc::default(), HashMap::new());
@@ -33,7 +33,7 @@ pub async fn keep(shared: Arc<Shared>) {
         if has_changed || !channels.interfaces().is_empty() {
             let shared = shared.clone();
             // The kernel can be slow while another process changes many routes.
-            let _ = spawn_blocking(move || follow_routes(&shared)).await;
+            let _ = spawn_blocking(move || update_routed_interfaces(&shared)).await;
         }
     }
 }
@@ -44,7 +44,7 @@ pub async fn keep(shared: Arc<Shared>) {
 /// After a crash of either IKE daemon, the kernel still has an SA that the peer has replaced. Each tunnel
 /// therefore tries a newer SA, but only once, because a peer may prefer the older one. `successors` records
 /// these attempts.
-fn confirm_associations(shared: &Shared, channels: &Channels, successors: &mut HashMap<TunnelId, Mark>) {
+fn confirm_associations(shared: &NodeHandles, channels: &Channels, successors: &mut HashMap<TunnelId, Mark>) {
     let tried = std::mem::take(successors);
     for (id, tunnel) in shared.directory.ipsec_tunnels(Mode::Transport) {
         let (channel, tried) = (tunnel.shared.channel(), tried.get(&id).copied());
@@ -60,12 +60,12 @@ fn confirm_associations(shared: &Shared, channels: &Channels, successors: &mut H
         // Clear the mark, because another client's SA may get the same mark later.
         tunnel.shared.set_channel(0);
         if channels.newest(tunnel.peer).is_some() && shared.table.published().owns(id) {
-            shared.engine.order_tunnel(id, TunnelOrder::Probe);
+            shared.engine.order_tunnel(id, TunnelCommand::Probe);
         }
     }
 }
 
-fn follow_routes(shared: &Shared) {
+fn update_routed_interfaces(shared: &NodeHandles) {
     let mut routes = HashMap::new();
     for (_, tunnel) in shared.directory.ipsec_tunnels(Mode::Routed) {
         let (local, peer) = (tunnel.local.map(|local| local.ip()), tunnel.peer.ip());

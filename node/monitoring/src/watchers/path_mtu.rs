@@ -6,8 +6,8 @@ use std::time::Duration;
 use holdfast_cluster::records::SessionRow;
 use holdfast_dataplane::{TableUpdate, path_mtu};
 use holdfast_protocol::TunnelId;
-use holdfast_runtime::table::Common;
-use holdfast_runtime::table::forwarding::path_mtu::{PathKey, Paths};
+use holdfast_runtime::table::RuntimeHandles;
+use holdfast_runtime::table::forwarding::path_mtu::{PathKey, PathMtuLookup};
 use holdfast_runtime::table::indexes::directory::TunnelFacts;
 use tokio::time::MissedTickBehavior;
 
@@ -15,43 +15,43 @@ const LOG_TARGET: &str = "holdfast::watchers::path_mtu";
 
 /// A decrease of the path MTU is noticed when the kernel rejects a packet. Polling finds an increase, or a
 /// route whose MTU is below its interface's. A poll takes a few microseconds per LAC.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The maximum number of distinct MTUs that are logged. A network rarely has more.
-const SAID_MAX: usize = 16;
+const MAX_LOGGED_MTUS: usize = 16;
 
 /// Polls the path MTUs periodically. Spawn it as a task.
-pub async fn keep(common: Common) {
-    let mut paths = Paths::new(common.config.clone());
+pub async fn run(common: RuntimeHandles) {
+    let mut paths = PathMtuLookup::new(common.config.clone());
     let mut said = BTreeSet::new();
-    let mut ticks = tokio::time::interval(LOOK_INTERVAL);
+    let mut ticks = tokio::time::interval(POLL_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        look(&common, &mut paths, &mut said);
+        poll_path_mtus(&common, &mut paths, &mut said);
     }
 }
 
-fn look(common: &Common, paths: &mut Paths, said: &mut BTreeSet<u16>) {
+fn poll_path_mtus(common: &RuntimeHandles, paths: &mut PathMtuLookup, said: &mut BTreeSet<u16>) {
     let mut known: HashMap<PathKey, Option<u16>> = HashMap::new();
     for id in common.directory.all_tunnels() {
         let Some(tunnel) = common.directory.tunnel(id) else {
             continue;
         };
-        let way = known.entry(Paths::way(&tunnel));
+        let way = known.entry(PathMtuLookup::way(&tunnel));
         let Some(mtu) = *way.or_insert_with(|| paths.mtu(&tunnel)) else {
             continue;
         };
         if tunnel.shared.set_path_mtu(mtu) != mtu && common.dataplane.update(TableUpdate::Path(id)).is_err() {
             return;
         }
-        say(&tunnel, mtu, common.config.load().ppp.mtu, said);
+        log_small_mtu(&tunnel, mtu, common.config.load().ppp.mtu, said);
     }
 }
 
 /// Returns the size in bytes of the largest packet that a session's owner can send to the subscriber, based
 /// on the last known path MTU.
-pub fn carried(common: &Common, tunnel: TunnelId, row: &SessionRow) -> u16 {
+pub fn max_packet_size(common: &RuntimeHandles, tunnel: TunnelId, row: &SessionRow) -> u16 {
     let Some(facts) = common.directory.tunnel(tunnel) else {
         return path_mtu::UNLIMITED;
     };
@@ -65,14 +65,14 @@ pub fn carried(common: &Common, tunnel: TunnelId, row: &SessionRow) -> u16 {
     let overhead = encapsulation.map_or(path_mtu::overhead(&facts.peer), |known| {
         known.overhead(&facts.peer, row.sequencing_required)
     });
-    path_mtu::room(told.unwrap_or_else(|| facts.shared.path_mtu()), overhead)
+    path_mtu::inner_mtu(told.unwrap_or_else(|| facts.shared.path_mtu()), overhead)
 }
 
 /// Logs that the path limits packets to less than `[ppp] mtu`, once for each distinct size.
-fn say(tunnel: &TunnelFacts, mtu: u16, wanted: u16, said: &mut BTreeSet<u16>) {
+fn log_small_mtu(tunnel: &TunnelFacts, mtu: u16, wanted: u16, said: &mut BTreeSet<u16>) {
     let overhead = path_mtu::overhead(&tunnel.peer);
-    let room = path_mtu::room(mtu, overhead);
-    if room >= wanted || said.len() >= SAID_MAX || !said.insert(room) {
+    let room = path_mtu::inner_mtu(mtu, overhead);
+    if room >= wanted || said.len() >= MAX_LOGGED_MTUS || !said.insert(room) {
         return;
     }
     tracing::info!(
@@ -82,6 +82,6 @@ fn say(tunnel: &TunnelFacts, mtu: u16, wanted: u16, said: &mut BTreeSet<u16>) {
         "the path to this LAC limits subscriber packets to {room} bytes, less than [ppp] mtu = {wanted}: \
          larger packets are fragmented, or their sender gets an ICMP error; a path MTU of {} would avoid \
          this",
-        u32::from(wanted) + u32::from(overhead + Paths::esp_overhead(tunnel))
+        u32::from(wanted) + u32::from(overhead + PathMtuLookup::esp_overhead(tunnel))
     );
 }

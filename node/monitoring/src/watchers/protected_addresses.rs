@@ -23,29 +23,29 @@ use holdfast_dataplane::filter::Rule;
 use holdfast_dataplane::{Protected, TableUpdate};
 use holdfast_io::netlink::{INTERNET, INTERNET6, Netlink};
 use holdfast_runtime::members::{Members, host_addresses};
-use holdfast_runtime::table::Common;
+use holdfast_runtime::table::RuntimeHandles;
 use holdfast_telemetry::metrics::{Counter, Metrics};
 use ipnet::IpNet;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::MissedTickBehavior;
 
-use super::reachability::{Outlook, SpeakerSays};
+use super::reachability::{BirdStatus, RoutingStatus};
 
 const LOG_TARGET: &str = "holdfast::watchers::protect";
 
 /// A new address is protected within this time. A poll takes a few microseconds per LAC.
-const LOOK_INTERVAL: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// This host's addresses are resent every Nth poll, for members that have started since.
-const LOOKS_PER_WORD: u32 = 5;
+const POLLS_PER_RESEND: u32 = 5;
 
 /// The maximum number of networks in one log line.
-const SAID_MAX: usize = 12;
+const MAX_LOGGED_NETWORKS: usize = 12;
 
 /// The addresses to protect, and the rules that exempt traffic from the protection.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Wanted {
+struct ProtectedSet {
     networks: BTreeSet<IpNet>,
     lacs: BTreeSet<IpAddr>,
     open: Vec<Rule>,
@@ -53,7 +53,7 @@ struct Wanted {
 
 /// The addresses that are read from the kernel's routing tables.
 #[derive(Clone, Debug, Default)]
-struct Host {
+struct HostAddresses {
     /// The addresses that the kernel delivers locally.
     own: BTreeSet<IpNet>,
     /// The next hops towards the LACs and the internet.
@@ -62,56 +62,60 @@ struct Host {
 
 /// Sends the initial protected addresses to the packet threads. Call it before they receive the sessions of
 /// `table`.
-pub async fn before_sessions(common: &Common, table: &Table) {
+pub async fn install_initial(common: &RuntimeHandles, table: &Table) {
     let rows = table.tunnels().map(|(_, tunnel)| tunnel.row());
     let lacs = rows
         .filter(|row| row.state() == TunnelState::Established)
         .filter_map(|row| Some(row.peer.as_ref()?.to_std()?.ip()))
         .collect();
-    let looked = ask(&lacs).await;
+    let looked = query_kernel(&lacs).await;
     note_failure(&looked, &mut false, &common.metrics);
     let config = common.config.load();
-    let beside = beside(&config, &looked.unwrap_or_default(), &Outlook::default());
+    let beside = host_and_router_networks(&config, &looked.unwrap_or_default(), &RoutingStatus::default());
     // Ignore the error, because the exit of a packet thread stops the node anyway.
     let _ = common
         .dataplane
-        .update(Wanted::of(common, &config, beside, lacs).update());
+        .update(ProtectedSet::collect(common, &config, beside, lacs).to_table_update());
 }
 
 /// Spawns the polling task, and returns once it has sent the LACs of all tunnels to the packet threads.
-pub async fn start(common: Common, outlook: Arc<ArcSwap<Outlook>>) -> JoinHandle<()> {
+pub async fn start(common: RuntimeHandles, outlook: Arc<ArcSwap<RoutingStatus>>) -> JoinHandle<()> {
     let (first, is_over) = oneshot::channel();
-    let task = tokio::spawn(keep(common, outlook, Some(first)));
+    let task = tokio::spawn(run(common, outlook, Some(first)));
     // The task drops the sender after its first poll.
     let _ = is_over.await;
     task
 }
 
-async fn keep(common: Common, outlook: Arc<ArcSwap<Outlook>>, mut first: Option<oneshot::Sender<()>>) {
-    let (mut host, mut told, mut said) = (Host::default(), Wanted::default(), Vec::new());
+async fn run(
+    common: RuntimeHandles,
+    outlook: Arc<ArcSwap<RoutingStatus>>,
+    mut first: Option<oneshot::Sender<()>>,
+) {
+    let (mut host, mut told, mut said) = (HostAddresses::default(), ProtectedSet::default(), Vec::new());
     let mut is_failing = false;
-    let mut ticks = tokio::time::interval(LOOK_INTERVAL);
+    let mut ticks = tokio::time::interval(POLL_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     for number in 0u32.. {
         ticks.tick().await;
         let lacs: BTreeSet<IpAddr> = common.directory.established_lacs().map(|(lac, _)| lac).collect();
-        let looked = ask(&lacs).await;
+        let looked = query_kernel(&lacs).await;
         note_failure(&looked, &mut is_failing, &common.metrics);
         host = looked.unwrap_or(host);
         let config = common.config.load_full();
-        let beside = beside(&config, &host, &outlook.load());
+        let beside = host_and_router_networks(&config, &host, &outlook.load());
         if let Some(members) = &common.members {
             let order = host_addresses::encode(&beside.iter().copied().collect::<Vec<_>>());
-            if order != said || number % LOOKS_PER_WORD == 0 {
+            if order != said || number % POLLS_PER_RESEND == 0 {
                 members.peers().order_all(&order);
                 said = order;
             }
         }
-        let wanted = Wanted::of(&common, &config, beside, lacs);
+        let wanted = ProtectedSet::collect(&common, &config, beside, lacs);
         if wanted != told {
             log_change(&told.networks, &wanted.networks);
             told = wanted;
-            if common.dataplane.update(told.update()).is_err() {
+            if common.dataplane.update(told.to_table_update()).is_err() {
                 return;
             }
         }
@@ -119,8 +123,13 @@ async fn keep(common: Common, outlook: Arc<ArcSwap<Outlook>>, mut first: Option<
     }
 }
 
-impl Wanted {
-    fn of(common: &Common, config: &Config, beside: BTreeSet<IpNet>, lacs: BTreeSet<IpAddr>) -> Self {
+impl ProtectedSet {
+    fn collect(
+        common: &RuntimeHandles,
+        config: &Config,
+        beside: BTreeSet<IpNet>,
+        lacs: BTreeSet<IpAddr>,
+    ) -> Self {
         Self {
             networks: all_networks(config, common.members.as_deref(), beside),
             lacs,
@@ -128,14 +137,14 @@ impl Wanted {
         }
     }
 
-    fn update(&self) -> TableUpdate {
+    fn to_table_update(&self) -> TableUpdate {
         let (networks, lacs) = (self.networks.iter().copied(), self.lacs.iter().copied());
         TableUpdate::Protected(Arc::new(Protected::new(networks, lacs, self.open.clone())))
     }
 }
 
 /// Reads the local addresses and next hops from the kernel, on a thread that may block.
-async fn ask(lacs: &BTreeSet<IpAddr>) -> io::Result<Host> {
+async fn query_kernel(lacs: &BTreeSet<IpAddr>) -> io::Result<HostAddresses> {
     let places = INTERNET.into_iter().chain(INTERNET6).chain(lacs.clone());
     let looked = tokio::task::spawn_blocking(move || {
         let mut netlink = Netlink::open()?;
@@ -144,12 +153,12 @@ async fn ask(lacs: &BTreeSet<IpAddr>) -> io::Result<Host> {
         for place in places {
             routers.extend(netlink.find_routers(place)?);
         }
-        Ok(Host { own, routers })
+        Ok(HostAddresses { own, routers })
     });
     looked.await.unwrap_or_else(|error| Err(io::Error::other(error)))
 }
 
-fn note_failure(looked: &io::Result<Host>, is_failing: &mut bool, metrics: &Metrics) {
+fn note_failure(looked: &io::Result<HostAddresses>, is_failing: &mut bool, metrics: &Metrics) {
     match looked {
         Err(error) => {
             metrics.count(Counter::HostLooksFailed);
@@ -167,15 +176,19 @@ fn note_failure(looked: &io::Result<Host>, is_failing: &mut bool, metrics: &Metr
 
 /// Returns the addresses of this host and its adjacent routers, without reserved ranges such as loopback and
 /// multicast.
-fn beside(config: &Config, host: &Host, outlook: &Outlook) -> BTreeSet<IpNet> {
+fn host_and_router_networks(
+    config: &Config,
+    host: &HostAddresses,
+    outlook: &RoutingStatus,
+) -> BTreeSet<IpNet> {
     let mut routers = host.routers.clone();
     routers.extend(config.anycast.iter().flat_map(|anycast| &anycast.neighbours));
-    if let Some(SpeakerSays::Routers(spoken_to)) = &outlook.speaker {
+    if let Some(BirdStatus::Routers(spoken_to)) = &outlook.speaker {
         routers.extend(spoken_to.keys());
     }
     let mut beside = host.own.clone();
     beside.extend(routers.into_iter().map(IpNet::from));
-    beside.retain(|net| networks::nobodys(net).is_none());
+    beside.retain(|net| networks::overlapping_reserved_range(net).is_none());
     beside
 }
 
@@ -183,7 +196,7 @@ fn beside(config: &Config, host: &Host, outlook: &Outlook) -> BTreeSet<IpNet> {
 /// routers.
 fn all_networks(config: &Config, members: Option<&Members>, beside: BTreeSet<IpNet>) -> BTreeSet<IpNet> {
     let mut networks = beside;
-    networks.extend(networks::nobodys_all());
+    networks.extend(networks::reserved_ranges());
     networks.extend(&config.protect.networks);
     for member in &config.members {
         networks.extend(member.address.ip().map(IpNet::from));
@@ -202,11 +215,11 @@ fn all_networks(config: &Config, members: Option<&Members>, beside: BTreeSet<IpN
 }
 
 fn log_change(before: &BTreeSet<IpNet>, now: &BTreeSet<IpNet>) {
-    let is_somebodys = |net: &&IpNet| networks::nobodys(net).is_none();
+    let is_somebodys = |net: &&IpNet| networks::overlapping_reserved_range(net).is_none();
     let (added, removed) = (now.difference(before), before.difference(now));
     let (added, removed) = (
-        list(added.filter(is_somebodys)),
-        list(removed.filter(is_somebodys)),
+        format_networks(added.filter(is_somebodys)),
+        format_networks(removed.filter(is_somebodys)),
     );
     if !(added.is_empty() && removed.is_empty()) {
         tracing::info!(
@@ -219,10 +232,10 @@ fn log_change(before: &BTreeSet<IpNet>, now: &BTreeSet<IpNet>) {
     }
 }
 
-fn list<'a>(networks: impl Iterator<Item = &'a IpNet>) -> String {
+fn format_networks<'a>(networks: impl Iterator<Item = &'a IpNet>) -> String {
     let mut networks: Vec<String> = networks.map(ToString::to_string).collect();
-    let more = networks.len().saturating_sub(SAID_MAX);
-    networks.truncate(SAID_MAX);
+    let more = networks.len().saturating_sub(MAX_LOGGED_NETWORKS);
+    networks.truncate(MAX_LOGGED_NETWORKS);
     if more > 0 {
         networks.push(format!("and {more} more"));
     }
@@ -241,23 +254,23 @@ mod tests {
     }
 
     #[test]
-    fn everything_between_the_subscribers_and_the_carrier_is_protected() {
+    fn host_router_configured_and_reserved_addresses_are_protected() {
         let config = test_config::with(
             "[anycast]\naddresses = [\"192.0.2.1\"]\nneighbours = [\"10.1.1.1\"]\n[protect]\nnetworks = [\"10.99.0.0/16\"]\n",
         );
-        let host = Host {
+        let host = HostAddresses {
             own: ["10.1.1.2/32", "10.1.1.255/32", "ff00::/8", "fe80::2/128"]
                 .map(net)
                 .into(),
             routers: [IpAddr::from([10, 2, 1, 1])].into(),
         };
-        let outlook = Outlook {
-            speaker: Some(SpeakerSays::Routers(
+        let outlook = RoutingStatus {
+            speaker: Some(BirdStatus::Routers(
                 [(IpAddr::from([10, 3, 1, 1]), Router::default())].into(),
             )),
-            ..Outlook::default()
+            ..RoutingStatus::default()
         };
-        let all = all_networks(&config, None, beside(&config, &host, &outlook));
+        let all = all_networks(&config, None, host_and_router_networks(&config, &host, &outlook));
         for expected in [
             "10.1.1.1/32",
             "10.1.1.2/32",
@@ -278,11 +291,11 @@ mod tests {
     }
 
     #[test]
-    fn a_line_of_the_log_has_an_end() {
+    fn logged_network_list_is_truncated() {
         let many: Vec<IpNet> = (0..20)
             .map(|last| IpNet::from(IpAddr::from([10, 0, 0, last])))
             .collect();
-        let text = list(many.iter());
+        let text = format_networks(many.iter());
         assert!(
             text.starts_with("10.0.0.0/32, ") && text.ends_with(", and 8 more"),
             "{text}"

@@ -21,32 +21,32 @@ use holdfast_cluster::limits::{WAY_FAILED_LOOKS, WAY_LOOK_INTERVAL_MS};
 use holdfast_cluster::ways::{Found, Lookout, Sample, Way, Ways};
 use holdfast_config::Config;
 use holdfast_io::anycast::bird_client::Routers;
-use holdfast_runtime::table::Common;
+use holdfast_runtime::table::RuntimeHandles;
 use holdfast_telemetry::metrics::{Counter, Metrics};
 use tokio::time::MissedTickBehavior;
 
-use self::route_evaluation::{Look, Sides};
-use self::route_query::Kernel;
+use self::route_evaluation::{RouteSnapshot, RouterSides};
+use self::route_query::RouteQuerier;
 
 const LOG_TARGET: &str = "holdfast::watchers::ways";
 
 /// The sample of LACs is refreshed every Nth poll, which is every two seconds.
-const LOOKS_PER_SAMPLE: u32 = 10;
+const POLLS_PER_SAMPLE: u32 = 10;
 
 /// The result of the last reachability check, from which the node's readiness is derived.
 #[derive(Clone, Debug, Default)]
-pub struct Outlook {
+pub struct RoutingStatus {
     /// The reachability of the LACs and the core. `None` before the first check.
     pub ways: Option<Ways>,
     /// The state of BIRD. `None` if the node announces no routes.
-    pub speaker: Option<SpeakerSays>,
+    pub speaker: Option<BirdStatus>,
     /// The routers that are down.
     pub down: BTreeSet<IpAddr>,
 }
 
 /// The result of querying BIRD.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum SpeakerSays {
+pub enum BirdStatus {
     /// BIRD does not answer. The text is the error.
     Nothing(String),
     /// This process has no permission to open BIRD's control socket.
@@ -57,7 +57,7 @@ pub enum SpeakerSays {
 
 /// The state of the TUN device, through which subscribers are reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Device {
+pub enum TunState {
     /// The device is open.
     Open,
     /// The device could not be opened, so the node forwards no packets and accepts no calls.
@@ -67,12 +67,12 @@ pub enum Device {
 }
 
 /// Checks the reachability periodically. Spawn it as a task.
-pub async fn keep(common: Common, outlook: Arc<ArcSwap<Outlook>>, device: Device) {
+pub async fn run(common: RuntimeHandles, outlook: Arc<ArcSwap<RoutingStatus>>, device: TunState) {
     let config = common.config.load_full();
     let me = config.node.id;
     let members = common.members.as_ref();
-    let mut watch = Watch::new(&config, device, common.metrics.clone(), members.is_some());
-    let mut kernel = Kernel::new(&config, watch.tun, common.ipsec.clone());
+    let mut watch = ReachabilityTracker::new(&config, device, common.metrics.clone(), members.is_some());
+    let mut kernel = RouteQuerier::new(&config, watch.tun, common.ipsec.clone());
     let mut sample = Sample::default();
     let mut needs_none = false;
     let mut ticks = tokio::time::interval(Duration::from_millis(WAY_LOOK_INTERVAL_MS));
@@ -84,9 +84,9 @@ pub async fn keep(common: Common, outlook: Arc<ArcSwap<Outlook>>, device: Device
         {
             // A witness without groups serves no LACs, so there is nothing to check.
             members.set_ways(Ways::UNSAID);
-            outlook.store(Arc::new(Outlook {
+            outlook.store(Arc::new(RoutingStatus {
                 ways: Some(Ways::UNSAID),
-                ..Outlook::default()
+                ..RoutingStatus::default()
             }));
             continue;
         }
@@ -102,10 +102,10 @@ pub async fn keep(common: Common, outlook: Arc<ArcSwap<Outlook>>, device: Device
             // former LAC in its sample.
             needs_none = sample.is_empty() && common.table.published().caught_up();
         }
-        let (asked, look, silent) = ask(kernel, sample.clone()).await;
-        kernel = asked.unwrap_or_else(|| Kernel::new(&config, watch.tun, common.ipsec.clone()));
+        let (asked, look, silent) = query_routes(kernel, sample.clone()).await;
+        kernel = asked.unwrap_or_else(|| RouteQuerier::new(&config, watch.tun, common.ipsec.clone()));
         let others_have_core = members.is_some_and(|members| members.others_reach_core(me));
-        let mut ways = watch.handle_look(&look, others_have_core);
+        let mut ways = watch.handle_poll(&look, others_have_core);
         if needs_none && ways.lacs == Way::Unknown {
             ways.lacs = Way::Unsaid;
         }
@@ -113,7 +113,7 @@ pub async fn keep(common: Common, outlook: Arc<ArcSwap<Outlook>>, device: Device
             members.set_ways(ways);
         }
         let before = outlook.load_full();
-        let next = before.after(ways, &look, silent);
+        let next = before.updated(ways, &look, silent);
         log_changes(&before, &next);
         outlook.store(Arc::new(next));
     }
@@ -121,7 +121,7 @@ pub async fn keep(common: Common, outlook: Arc<ArcSwap<Outlook>>, device: Device
 
 /// Whether the poll with this number must choose its LACs from the session table again.
 pub fn is_sample_due(sample: &Sample, poll: u32) -> bool {
-    poll.is_multiple_of(LOOKS_PER_SAMPLE) || sample.is_empty()
+    poll.is_multiple_of(POLLS_PER_SAMPLE) || sample.is_empty()
 }
 
 /// Records the routes to the core that one poll has found. If the reachability has changed, returns whether it is lost.
@@ -138,7 +138,10 @@ pub fn check_core(
 }
 
 /// Runs one query on a thread that may block. Returns `kernel` for reuse, or `None` if the query panicked.
-async fn ask(mut kernel: Kernel, lacs: Sample) -> (Option<Kernel>, io::Result<Look>, Option<io::Error>) {
+async fn query_routes(
+    mut kernel: RouteQuerier,
+    lacs: Sample,
+) -> (Option<RouteQuerier>, io::Result<RouteSnapshot>, Option<io::Error>) {
     let looked = tokio::task::spawn_blocking(move || {
         let (look, silent) = kernel.look(&lacs);
         (Some(kernel), look, silent)
@@ -147,16 +150,16 @@ async fn ask(mut kernel: Kernel, lacs: Sample) -> (Option<Kernel>, io::Result<Lo
     looked.await.unwrap_or_else(panicked)
 }
 
-impl Outlook {
+impl RoutingStatus {
     /// Returns the status after another poll. Values that the poll could not determine are kept.
-    fn after(&self, ways: Ways, look: &io::Result<Look>, silent: Option<io::Error>) -> Self {
+    fn updated(&self, ways: Ways, look: &io::Result<RouteSnapshot>, silent: Option<io::Error>) -> Self {
         let said = look.as_ref().ok().and_then(|look| look.routers.clone());
         let speaker = match (said, silent) {
-            (Some(routers), _) => Some(SpeakerSays::Routers(routers)),
+            (Some(routers), _) => Some(BirdStatus::Routers(routers)),
             (None, Some(error)) if error.kind() == io::ErrorKind::PermissionDenied => {
-                Some(SpeakerSays::Forbidden)
+                Some(BirdStatus::Forbidden)
             }
-            (None, Some(error)) => Some(SpeakerSays::Nothing(error.to_string())),
+            (None, Some(error)) => Some(BirdStatus::Nothing(error.to_string())),
             (None, None) => self.speaker.clone(),
         };
         Self {
@@ -170,10 +173,10 @@ impl Outlook {
 }
 
 /// Tracks the reachability of the LACs and the core across polls.
-struct Watch {
-    device: Device,
+struct ReachabilityTracker {
+    device: TunState,
     is_member: bool,
-    sides: Sides,
+    sides: RouterSides,
     /// The index of the TUN device. A route through it cannot lead to a LAC.
     tun: Option<u32>,
     lacs: Lookout,
@@ -183,14 +186,14 @@ struct Watch {
     metrics: Arc<Metrics>,
 }
 
-impl Watch {
-    fn new(config: &Config, device: Device, metrics: Arc<Metrics>, is_member: bool) -> Self {
+impl ReachabilityTracker {
+    fn new(config: &Config, device: TunState, metrics: Arc<Metrics>, is_member: bool) -> Self {
         let tun = nix::net::if_::if_nametoindex(config.tun.name.as_str()).ok();
         Self {
             device,
             is_member,
             sides: sides(config),
-            tun: tun.filter(|_| device == Device::Open),
+            tun: tun.filter(|_| device == TunState::Open),
             lacs: Lookout::default(),
             core: Lookout::default(),
             internet: false,
@@ -198,13 +201,13 @@ impl Watch {
         }
     }
 
-    fn handle_look(&mut self, look: &io::Result<Look>, others_have_core: bool) -> Ways {
+    fn handle_poll(&mut self, look: &io::Result<RouteSnapshot>, others_have_core: bool) -> Ways {
         match look {
             Ok(look) => {
                 if self.lacs.is_unknown() {
                     tracing::info!(target: LOG_TARGET, "the kernel answers route lookups again");
                 }
-                self.judge(look, others_have_core);
+                self.evaluate(look, others_have_core);
             }
             Err(error) => {
                 self.metrics.count(Counter::WayLooksFailed);
@@ -222,41 +225,41 @@ impl Watch {
         Ways {
             lacs: self.lacs.way(),
             core: match self.device {
-                Device::Missing => Way::Lost,
-                Device::None => Way::Unsaid,
-                Device::Open => self.core.way(),
+                TunState::Missing => Way::Lost,
+                TunState::None => Way::Unsaid,
+                TunState::Open => self.core.way(),
             },
         }
     }
 
-    fn judge(&mut self, look: &Look, others_have_core: bool) {
+    fn evaluate(&mut self, look: &RouteSnapshot, others_have_core: bool) {
         let all_routers = look.down().is_empty();
         let lacs = look.lacs(&self.sides, self.tun);
         if let Some(lost) = self.lacs.handle_look(&lacs, all_routers) {
-            self.note(lost, Counter::WaysLost);
+            self.count_loss(lost, Counter::WaysLost);
             log_lacs(lost, self.is_member, lacs.keys().next().copied());
         }
         self.internet |= look.shows_internet();
         let core = look.core(&self.sides, self.tun, self.internet);
         if let Some(lost) = check_core(&mut self.core, core, others_have_core) {
-            self.note(lost, Counter::CoreWaysLost);
+            self.count_loss(lost, Counter::CoreWaysLost);
             log_core(lost, self.is_member);
         }
     }
 
-    fn note(&self, lost: bool, counter: Counter) {
+    fn count_loss(&self, lost: bool, counter: Counter) {
         if lost {
             self.metrics.count(counter);
         }
     }
 }
 
-fn sides(config: &Config) -> Sides {
+fn sides(config: &Config) -> RouterSides {
     let of = |list: fn(&holdfast_config::AnycastConfig) -> &Vec<IpAddr>| {
         let list = config.anycast.as_ref().map(list);
         list.into_iter().flatten().copied().collect()
     };
-    Sides {
+    RouterSides {
         lacs: of(|anycast| &anycast.lac_neighbours),
         core: of(|anycast| &anycast.core_neighbours),
     }
@@ -266,7 +269,7 @@ fn sides(config: &Config) -> Sides {
 /// take over.
 fn log_lacs(lost: bool, member: bool, lac: Option<IpAddr>) {
     let lac = lac.map_or_else(String::new, |lac| lac.to_string());
-    let (gives, takes) = groups(member);
+    let (gives, takes) = effect_on_groups(member);
     if lost {
         tracing::error!(
             target: LOG_TARGET,
@@ -280,7 +283,7 @@ fn log_lacs(lost: bool, member: bool, lac: Option<IpAddr>) {
 }
 
 fn log_core(lost: bool, member: bool) {
-    let (gives, takes) = groups(member);
+    let (gives, takes) = effect_on_groups(member);
     if lost {
         tracing::error!(
             target: LOG_TARGET,
@@ -295,7 +298,7 @@ fn log_core(lost: bool, member: bool) {
 
 /// Returns the log text that describes the effect on a member's groups: first for a lost route, then for a
 /// restored one.
-fn groups(member: bool) -> (&'static str, &'static str) {
+fn effect_on_groups(member: bool) -> (&'static str, &'static str) {
     match member {
         true => (
             ": its tunnel groups move to nodes that reach both the LACs and the core",
@@ -306,7 +309,7 @@ fn groups(member: bool) -> (&'static str, &'static str) {
 }
 
 /// Logs each router that has gone down or come up.
-fn log_changes(before: &Outlook, now: &Outlook) {
+fn log_changes(before: &RoutingStatus, now: &RoutingStatus) {
     for router in now.down.difference(&before.down) {
         tracing::warn!(target: LOG_TARGET, %router, "a router is down");
     }

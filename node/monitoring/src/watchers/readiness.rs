@@ -1,7 +1,7 @@
 //! Decides whether this node can serve subscribers, and if not, why. The announcer, the operator's commands and the
 //! health probes all use this result.
 //!
-//! [`Sources::facts`] gathers the inputs; the decision itself does no I/O.
+//! [`ReadinessSources::facts`] gathers the inputs; the decision itself does no I/O.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -11,34 +11,34 @@ use arc_swap::ArcSwap;
 use holdfast_cluster::liveness::Health;
 use holdfast_cluster::ways::{Extent, Ways};
 use holdfast_config::Config;
-use holdfast_control::engine::Gate;
-use holdfast_io::Pulses;
-use holdfast_io::anycast::Standing;
+use holdfast_control::engine::AdmissionState;
+use holdfast_io::ThreadProgressRegistry;
+use holdfast_io::anycast::AnnouncementLevel;
 use holdfast_management::api::{Condition, ConditionCode, TableFailure};
 use holdfast_planted_bugs::{Bug, is_planted};
-use holdfast_runtime::members::fitness::Lack;
-use holdfast_runtime::table::Common;
+use holdfast_runtime::members::fitness::Deficiency;
+use holdfast_runtime::table::RuntimeHandles;
 use tokio::time::MissedTickBehavior;
 
-use super::reachability::{Outlook, SpeakerSays};
+use super::reachability::{BirdStatus, RoutingStatus};
 
 const LOG_TARGET: &str = "holdfast::watchers::serving";
 
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of polls before a missing route announcement is logged. BGP sessions take a few seconds to come
 /// up.
-const PATIENCE_LOOKS: u32 = 10;
+const GRACE_POLLS: u32 = 10;
 /// The number of polls between repeated warnings: ten minutes.
-const REMINDER_LOOKS: u32 = 600;
+const REMINDER_POLLS: u32 = 600;
 
 /// The warning for a process that has no permission to query BIRD.
-pub const FORBIDDEN: &str = "no permission to open BIRD's control socket, so this node cannot tell which \
+pub const BIRD_PERMISSION_WARNING: &str = "no permission to open BIRD's control socket, so this node cannot tell which \
                              routers are up; add SupplementaryGroups=bird to the systemd unit, or set \
                              [anycast] bird_socket if the socket has a different path";
 
 /// The inputs that decide whether this node can serve subscribers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Facts {
+pub struct ReadinessInputs {
     /// The node is stopping, or its session table has stopped.
     pub ends: bool,
     /// Set if the session table has failed, so that the node only forwards.
@@ -65,16 +65,16 @@ pub struct Facts {
     /// node.
     pub healthy_others: Option<Extent>,
     /// Why BIRD does not announce the node's routes. `None` if there is no known problem.
-    pub silence: Option<Silence>,
+    pub silence: Option<NotAnnouncedReason>,
     /// Why the node is unfit to own tunnels. Empty if it is fit.
-    pub unfit: Vec<Lack>,
+    pub unfit: Vec<Deficiency>,
     /// Sessions use a filter that this node lacks but a healthy member has.
     pub drops_sessions: bool,
 }
 
 /// Why a node's routes are not announced to the routers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Silence {
+pub enum NotAnnouncedReason {
     /// BIRD does not answer.
     Dead(String),
     /// This process has no permission to query BIRD, which may be working.
@@ -83,13 +83,13 @@ pub enum Silence {
     Unconfigured,
     /// BIRD has no established BGP session with any router.
     Unheard,
-    /// The fast path is still loading the sessions. See [`Facts::is_loading`].
+    /// The fast path is still loading the sessions. See [`ReadinessInputs::is_loading`].
     Loading,
 }
 
 /// A problem that prevents a node from giving full service.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Hindrance {
+pub enum ServiceProblem {
     /// The node is out of sync with the leader, and forwards nothing.
     Isolated,
     /// The node cannot reach a quorum.
@@ -99,7 +99,7 @@ pub enum Hindrance {
     /// The node has no route to the core.
     NoWayToCore,
     /// The node's routes are not announced to the routers.
-    NotAnnounced(Silence),
+    NotAnnounced(NotAnnouncedReason),
     /// The node's threads stall repeatedly.
     Stalling,
     /// One of the node's threads has stopped making progress.
@@ -107,40 +107,40 @@ pub enum Hindrance {
     /// The session table has failed, and the node only forwards.
     Frozen(TableFailure),
     /// The node lacks something that it needs to own tunnels.
-    Unfit(Lack),
+    Unfit(Deficiency),
 }
 
-/// The shared state from which the [`Facts`] are read.
+/// The shared state from which the [`ReadinessInputs`] are read.
 #[derive(Clone, Debug)]
-pub struct Sources {
+pub struct ReadinessSources {
     /// The session table and the members.
-    pub common: Common,
+    pub common: RuntimeHandles,
     /// Whether the node is stopping.
-    pub gate: Arc<Gate>,
+    pub gate: Arc<AdmissionState>,
     /// The latest state of the routes and of BIRD.
-    pub outlook: Arc<ArcSwap<Outlook>>,
+    pub outlook: Arc<ArcSwap<RoutingStatus>>,
     /// The heartbeats of the threads.
-    pub pulses: Arc<Pulses>,
+    pub pulses: Arc<ThreadProgressRegistry>,
 }
 
-impl Sources {
+impl ReadinessSources {
     /// Reads the current inputs of the readiness decision.
-    pub fn facts(&self) -> Facts {
-        Facts {
+    pub fn facts(&self) -> ReadinessInputs {
+        ReadinessInputs {
             health: self.pulses.condition().health,
-            ..look(&self.common, &self.gate, &self.outlook.load())
+            ..gather_inputs(&self.common, &self.gate, &self.outlook.load())
         }
     }
 }
 
-fn look(common: &Common, gate: &Gate, outlook: &Outlook) -> Facts {
+fn gather_inputs(common: &RuntimeHandles, gate: &AdmissionState, outlook: &RoutingStatus) -> ReadinessInputs {
     let config = common.config.load();
     let node = config.node.id;
     let members = common.members.as_ref();
     let says = |what: &dyn Fn(&holdfast_runtime::members::Members) -> bool| {
         members.is_some_and(|members| what(members))
     };
-    Facts {
+    ReadinessInputs {
         ends: gate.closing.load(Relaxed) || common.table.published().stopped(),
         frozen: common.table.published().frozen().cloned(),
         is_removed: says(&|members| members.is_removed(node)),
@@ -154,12 +154,12 @@ fn look(common: &Common, gate: &Gate, outlook: &Outlook) -> Facts {
         others: members.and_then(|members| members.best_of_others(node)),
         health: Health::Well,
         healthy_others: members.and_then(|members| members.best_stand_in()),
-        silence: silence(&config, outlook),
+        silence: not_announced_reason(&config, outlook),
         unfit: members
             .into_iter()
             .filter(|members| members.is_unfit(node))
             .flat_map(|members| members.lacks(node))
-            .filter(Lack::affects_tunnels)
+            .filter(Deficiency::affects_tunnels)
             .collect(),
         drops_sessions: says(&|members| members.fitness().is_last_resort()),
     }
@@ -167,12 +167,12 @@ fn look(common: &Common, gate: &Gate, outlook: &Outlook) -> Facts {
 
 /// Returns why BIRD does not announce this node's routes. If the configuration lists routers, only those are
 /// considered.
-fn silence(config: &Config, outlook: &Outlook) -> Option<Silence> {
+fn not_announced_reason(config: &Config, outlook: &RoutingStatus) -> Option<NotAnnouncedReason> {
     let neighbours = config.anycast.as_ref().map(|anycast| &anycast.neighbours)?;
     let routers = match outlook.speaker.as_ref()? {
-        SpeakerSays::Nothing(error) => return Some(Silence::Dead(error.clone())),
-        SpeakerSays::Forbidden => return Some(Silence::Unknown),
-        SpeakerSays::Routers(routers) => routers,
+        BirdStatus::Nothing(error) => return Some(NotAnnouncedReason::Dead(error.clone())),
+        BirdStatus::Forbidden => return Some(NotAnnouncedReason::Unknown),
+        BirdStatus::Routers(routers) => routers,
     };
     let ours = || {
         let ours = routers
@@ -181,36 +181,36 @@ fn silence(config: &Config, outlook: &Outlook) -> Option<Silence> {
         ours.map(|(_, router)| router)
     };
     match () {
-        () if ours().next().is_none() => Some(Silence::Unconfigured),
-        () if !ours().any(|router| router.is_up) => Some(Silence::Unheard),
-        () if ours().all(|router| router.announced == 0) => Some(Silence::Unconfigured),
+        () if ours().next().is_none() => Some(NotAnnouncedReason::Unconfigured),
+        () if !ours().any(|router| router.is_up) => Some(NotAnnouncedReason::Unheard),
+        () if ours().all(|router| router.announced == 0) => Some(NotAnnouncedReason::Unconfigured),
         () => None,
     }
 }
 
-impl Facts {
+impl ReadinessInputs {
     /// Decides whether the node's routes are announced normally, announced as a last resort, or withdrawn.
-    pub fn standing(&self) -> Standing {
+    pub fn standing(&self) -> AnnouncementLevel {
         let Some(ways) = self.ways else {
-            return Standing::Withdrawn;
+            return AnnouncementLevel::Withdrawn;
         };
         match () {
             // Packets that arrive here would be dropped, or forwarded according to a stale table.
-            () if self.ends || self.is_isolated || self.is_removed => Standing::Withdrawn,
+            () if self.ends || self.is_isolated || self.is_removed => AnnouncementLevel::Withdrawn,
             // The slow path could not carry the node's share of the traffic.
-            () if self.awaits_fast_path() => Standing::Withdrawn,
-            () if self.frozen.is_some() => Standing::LastResort,
+            () if self.awaits_fast_path() => AnnouncementLevel::Withdrawn,
+            () if self.frozen.is_some() => AnnouncementLevel::LastResort,
             // A witness does not check its reachability.
-            () if self.is_lonely || self.is_witness => Standing::LastResort,
-            () if is_planted(Bug::AnnouncedRegardless) => Standing::Ready,
-            () if self.others.is_some_and(|others| ways.now() < others) => Standing::LastResort,
-            () if self.drops_sessions => Standing::LastResort,
+            () if self.is_lonely || self.is_witness => AnnouncementLevel::LastResort,
+            () if is_planted(Bug::AnnouncedRegardless) => AnnouncementLevel::Ready,
+            () if self.others.is_some_and(|others| ways.now() < others) => AnnouncementLevel::LastResort,
+            () if self.drops_sessions => AnnouncementLevel::LastResort,
             // With a hung thread, the node's table or its knowledge of the others may be out of date.
-            () if self.health == Health::Hung => Standing::LastResort,
+            () if self.health == Health::Hung => AnnouncementLevel::LastResort,
             () if self.health == Health::Stalling && self.healthy_others >= Some(ways.now()) => {
-                Standing::LastResort
+                AnnouncementLevel::LastResort
             }
-            () => Standing::Ready,
+            () => AnnouncementLevel::Ready,
         }
     }
 
@@ -220,32 +220,32 @@ impl Facts {
 
     /// Returns the node's problems, the worst first. Returns none for a stopping or removed node, because
     /// other code reports those states.
-    pub fn hindrances(&self) -> Vec<Hindrance> {
+    pub fn hindrances(&self) -> Vec<ServiceProblem> {
         if self.ends || self.is_removed {
             return Vec::new();
         }
         let ways = self.ways.unwrap_or_default();
         let all = [
-            self.frozen.clone().map(Hindrance::Frozen),
-            self.is_isolated.then_some(Hindrance::Isolated),
-            (self.health == Health::Hung).then_some(Hindrance::Hung),
-            self.is_lonely.then_some(Hindrance::NoQuorum),
-            (self.health == Health::Stalling).then_some(Hindrance::Stalling),
-            (!ways.lacs.is_sure()).then_some(Hindrance::NoWayToLacs),
-            (!ways.core.is_sure()).then_some(Hindrance::NoWayToCore),
+            self.frozen.clone().map(ServiceProblem::Frozen),
+            self.is_isolated.then_some(ServiceProblem::Isolated),
+            (self.health == Health::Hung).then_some(ServiceProblem::Hung),
+            self.is_lonely.then_some(ServiceProblem::NoQuorum),
+            (self.health == Health::Stalling).then_some(ServiceProblem::Stalling),
+            (!ways.lacs.is_sure()).then_some(ServiceProblem::NoWayToLacs),
+            (!ways.core.is_sure()).then_some(ServiceProblem::NoWayToCore),
             self.awaits_fast_path()
-                .then_some(Silence::Loading)
+                .then_some(NotAnnouncedReason::Loading)
                 .or(self.silence.clone())
-                .map(Hindrance::NotAnnounced),
+                .map(ServiceProblem::NotAnnounced),
         ];
-        let unfit = self.unfit.iter().cloned().map(Hindrance::Unfit);
+        let unfit = self.unfit.iter().cloned().map(ServiceProblem::Unfit);
         all.into_iter().flatten().chain(unfit).collect()
     }
 }
 
-impl Hindrance {
+impl ServiceProblem {
     /// Whether the code that detects this problem already logs it.
-    fn is_said_at_once(&self) -> bool {
+    fn is_logged_on_detection(&self) -> bool {
         !matches!(self, Self::NotAnnounced(_))
     }
 
@@ -305,7 +305,7 @@ impl Hindrance {
     }
 }
 
-impl Silence {
+impl NotAnnouncedReason {
     fn text(&self) -> String {
         match self {
             Self::Dead(error) => format!(
@@ -317,7 +317,7 @@ impl Silence {
                               when that is done"
                     .into()
             }
-            Self::Unknown => FORBIDDEN.into(),
+            Self::Unknown => BIRD_PERMISSION_WARNING.into(),
             Self::Unconfigured => "BIRD is running but announces no routes for this node; add the output of \
                                    \"holdfast anycast bird-config\" to BIRD's configuration"
                 .into(),
@@ -329,14 +329,14 @@ impl Silence {
 }
 
 /// Logs this node's problems, and repeats the warnings while they last. Spawn it as a task.
-pub async fn keep(sources: Sources) {
-    let mut ticks = tokio::time::interval(LOOK_INTERVAL);
+pub async fn log_problems(sources: ReadinessSources) {
+    let mut ticks = tokio::time::interval(POLL_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut reporter = Reporter::default();
+    let mut reporter = WarningSchedule::default();
     loop {
         ticks.tick().await;
         let hindrances = sources.facts().hindrances();
-        for hindrance in reporter.handle_look(hindrances) {
+        for hindrance in reporter.handle_poll(hindrances) {
             tracing::warn!(target: LOG_TARGET, "{}", hindrance.text());
         }
     }
@@ -344,16 +344,16 @@ pub async fn keep(sources: Sources) {
 
 /// Decides when each problem is logged.
 #[derive(Debug, Default)]
-struct Reporter {
+struct WarningSchedule {
     /// The current problems, each with the number of polls for which it has lasted.
-    lasting: Vec<(Hindrance, u32)>,
+    lasting: Vec<(ServiceProblem, u32)>,
 }
 
-impl Reporter {
+impl WarningSchedule {
     /// Records the problems of one poll, and returns those that must be logged now.
-    fn handle_look(&mut self, hindrances: Vec<Hindrance>) -> Vec<Hindrance> {
+    fn handle_poll(&mut self, hindrances: Vec<ServiceProblem>) -> Vec<ServiceProblem> {
         let before = std::mem::take(&mut self.lasting);
-        let lasted = |one: &Hindrance| {
+        let lasted = |one: &ServiceProblem| {
             let known = before.iter().find(|(other, _)| other == one);
             known.map_or(1, |(_, looks)| looks + 1)
         };
@@ -362,8 +362,8 @@ impl Reporter {
             .map(|one| (lasted(&one), one))
             .map(|(looks, one)| (one, looks))
             .collect();
-        let is_due = |(one, looks): &&(Hindrance, u32)| {
-            looks.is_multiple_of(REMINDER_LOOKS) || (*looks == PATIENCE_LOOKS && !one.is_said_at_once())
+        let is_due = |(one, looks): &&(ServiceProblem, u32)| {
+            looks.is_multiple_of(REMINDER_POLLS) || (*looks == GRACE_POLLS && !one.is_logged_on_detection())
         };
         let due = self.lasting.iter().filter(is_due);
         due.map(|(one, _)| one.clone()).collect()
@@ -379,143 +379,164 @@ mod tests {
 
     use super::*;
 
-    fn well() -> Facts {
-        Facts {
+    fn healthy() -> ReadinessInputs {
+        ReadinessInputs {
             ways: Some(Ways {
                 lacs: Way::There,
                 core: Way::There,
             }),
             others: Some(Extent::Whole),
-            ..Facts::default()
+            ..ReadinessInputs::default()
         }
     }
 
     #[test]
-    fn who_ends_or_forwards_nothing_is_withdrawn() {
-        assert_eq!(well().standing(), Standing::Ready);
+    fn routes_are_withdrawn_if_the_node_stops_or_cannot_forward() {
+        assert_eq!(healthy().standing(), AnnouncementLevel::Ready);
         let loading = |healthy_others| {
-            Facts {
+            ReadinessInputs {
                 is_loading: true,
                 healthy_others,
-                ..well()
+                ..healthy()
             }
             .standing()
         };
         assert_eq!(
             [Some(Extent::Whole), None].map(loading),
-            [Standing::Withdrawn, Standing::Ready]
+            [AnnouncementLevel::Withdrawn, AnnouncementLevel::Ready]
         );
-        assert_eq!(well().hindrances(), []);
+        assert_eq!(healthy().hindrances(), []);
         let cases = [
-            Facts { ends: true, ..well() },
-            Facts {
-                is_removed: true,
-                ..well()
+            ReadinessInputs {
+                ends: true,
+                ..healthy()
             },
-            Facts {
+            ReadinessInputs {
+                is_removed: true,
+                ..healthy()
+            },
+            ReadinessInputs {
                 is_isolated: true,
                 is_lonely: true,
-                ..well()
+                ..healthy()
             },
-            Facts { ways: None, ..well() },
+            ReadinessInputs {
+                ways: None,
+                ..healthy()
+            },
         ];
         for facts in cases {
-            assert_eq!(facts.standing(), Standing::Withdrawn, "{facts:?}");
+            assert_eq!(facts.standing(), AnnouncementLevel::Withdrawn, "{facts:?}");
         }
     }
 
     #[test]
-    fn who_can_do_less_than_others_is_the_last_resort() {
-        let lonely = Facts {
+    fn node_without_quorum_or_with_worse_routes_is_last_resort() {
+        let lonely = ReadinessInputs {
             is_lonely: true,
-            ..well()
+            ..healthy()
         };
-        assert_eq!(lonely.standing(), Standing::LastResort);
-        let of = |lacs, core, others| Facts {
+        assert_eq!(lonely.standing(), AnnouncementLevel::LastResort);
+        let of = |lacs, core, others| ReadinessInputs {
             ways: Some(Ways { lacs, core }),
             others,
-            ..Facts::default()
+            ..ReadinessInputs::default()
         };
         let (whole, part) = (Some(Extent::Whole), Some(Extent::Part));
         let cases = [
-            (of(Way::Lost, Way::There, whole), Standing::LastResort),
-            (of(Way::There, Way::InDoubt, whole), Standing::LastResort),
-            (of(Way::Lost, Way::Lost, part), Standing::LastResort),
+            (of(Way::Lost, Way::There, whole), AnnouncementLevel::LastResort),
+            (of(Way::There, Way::InDoubt, whole), AnnouncementLevel::LastResort),
+            (of(Way::Lost, Way::Lost, part), AnnouncementLevel::LastResort),
             // This node's route to the core has just returned, and no other node has confirmed routes to both
             // sides.
-            (of(Way::There, Way::Returning, part), Standing::Ready),
+            (of(Way::There, Way::Returning, part), AnnouncementLevel::Ready),
             // All nodes have lost the core router.
-            (of(Way::There, Way::Lost, part), Standing::Ready),
-            (of(Way::Lost, Way::Lost, None), Standing::Ready),
+            (of(Way::There, Way::Lost, part), AnnouncementLevel::Ready),
+            (of(Way::Lost, Way::Lost, None), AnnouncementLevel::Ready),
         ];
         for (facts, expected) in cases {
             assert_eq!(facts.standing(), expected, "{facts:?}");
         }
         let half = of(Way::There, Way::Returning, whole);
-        assert_eq!(half.hindrances(), [Hindrance::NoWayToCore]);
+        assert_eq!(half.hindrances(), [ServiceProblem::NoWayToCore]);
     }
 
     #[test]
     fn a_sick_node_is_the_last_resort_and_never_withdrawn() {
         let standing = |health, healthy_others| {
-            let facts = Facts {
+            let facts = ReadinessInputs {
                 health,
                 healthy_others,
-                ..well()
+                ..healthy()
             };
             facts.standing()
         };
-        assert_eq!(standing(Health::Unsteady, Some(Extent::Whole)), Standing::Ready);
+        assert_eq!(
+            standing(Health::Unsteady, Some(Extent::Whole)),
+            AnnouncementLevel::Ready
+        );
         assert_eq!(
             standing(Health::Stalling, Some(Extent::Whole)),
-            Standing::LastResort
+            AnnouncementLevel::LastResort
         );
-        assert_eq!(standing(Health::Stalling, Some(Extent::Part)), Standing::Ready);
-        assert_eq!(standing(Health::Stalling, None), Standing::Ready);
-        assert_eq!(standing(Health::Hung, None), Standing::LastResort);
+        assert_eq!(
+            standing(Health::Stalling, Some(Extent::Part)),
+            AnnouncementLevel::Ready
+        );
+        assert_eq!(standing(Health::Stalling, None), AnnouncementLevel::Ready);
+        assert_eq!(standing(Health::Hung, None), AnnouncementLevel::LastResort);
     }
 
     #[test]
-    fn bird_may_be_dead_unconfigured_or_unheard() {
+    fn detects_bird_down_unconfigured_or_without_bgp_session() {
         let config =
             test_config::with("[anycast]\naddresses = [\"192.0.2.1\"]\nneighbours = [\"10.1.1.1\"]\n");
         let says = |speaker| {
-            let outlook = Outlook {
+            let outlook = RoutingStatus {
                 speaker,
-                ..Outlook::default()
+                ..RoutingStatus::default()
             };
-            silence(&config, &outlook)
+            not_announced_reason(&config, &outlook)
         };
         let routers = |address: &str, is_up, announced| {
             let router = (address.parse().expect("an address"), Router { is_up, announced });
-            Some(SpeakerSays::Routers(Routers::from([router])))
+            Some(BirdStatus::Routers(Routers::from([router])))
         };
         assert_eq!(says(None), None);
-        let dead = Some(SpeakerSays::Nothing("refused".into()));
-        assert_eq!(says(dead), Some(Silence::Dead("refused".into())));
+        let dead = Some(BirdStatus::Nothing("refused".into()));
+        assert_eq!(says(dead), Some(NotAnnouncedReason::Dead("refused".into())));
         assert_eq!(says(routers("10.1.1.1", true, 4)), None);
-        assert_eq!(says(routers("10.1.1.1", true, 0)), Some(Silence::Unconfigured));
-        assert_eq!(says(routers("10.9.9.9", true, 4)), Some(Silence::Unconfigured));
-        assert_eq!(says(routers("10.1.1.1", false, 0)), Some(Silence::Unheard));
+        assert_eq!(
+            says(routers("10.1.1.1", true, 0)),
+            Some(NotAnnouncedReason::Unconfigured)
+        );
+        assert_eq!(
+            says(routers("10.9.9.9", true, 4)),
+            Some(NotAnnouncedReason::Unconfigured)
+        );
+        assert_eq!(
+            says(routers("10.1.1.1", false, 0)),
+            Some(NotAnnouncedReason::Unheard)
+        );
     }
 
     #[test]
-    fn what_lasts_is_said_and_said_again() {
-        let mut reporter = Reporter::default();
-        let silent = Hindrance::NotAnnounced(Silence::Unheard);
-        let both = || vec![Hindrance::NoWayToCore, silent.clone()];
-        let said: Vec<(u32, usize)> = (1..=2 * REMINDER_LOOKS)
-            .map(|look| (look, reporter.handle_look(both()).len()))
+    fn persistent_problems_are_logged_and_repeated() {
+        let mut reporter = WarningSchedule::default();
+        let silent = ServiceProblem::NotAnnounced(NotAnnouncedReason::Unheard);
+        let both = || vec![ServiceProblem::NoWayToCore, silent.clone()];
+        let said: Vec<(u32, usize)> = (1..=2 * REMINDER_POLLS)
+            .map(|look| (look, reporter.handle_poll(both()).len()))
             .filter(|(_, count)| *count > 0)
             .collect();
         assert_eq!(
             said,
-            [(PATIENCE_LOOKS, 1), (REMINDER_LOOKS, 2), (2 * REMINDER_LOOKS, 2)]
+            [(GRACE_POLLS, 1), (REMINDER_POLLS, 2), (2 * REMINDER_POLLS, 2)]
         );
-        assert!(reporter.handle_look(Vec::new()).is_empty());
-        for _ in 1..PATIENCE_LOOKS {
-            assert!(reporter.handle_look(both()).is_empty(), "it begins anew");
+        assert!(reporter.handle_poll(Vec::new()).is_empty());
+        for _ in 1..GRACE_POLLS {
+            assert!(reporter.handle_poll(both()).is_empty(), "it begins anew");
         }
-        assert_eq!(reporter.handle_look(both()), [silent]);
+        assert_eq!(reporter.handle_poll(both()), [silent]);
     }
 }

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_runtime::members::Members;
-use holdfast_runtime::members::leader_commands::Message;
+use holdfast_runtime::members::leader_commands::LeaderMessage;
 use holdfast_runtime::peers::Frame;
-use holdfast_runtime::table::Common;
+use holdfast_runtime::table::RuntimeHandles;
 use tokio::time::{MissedTickBehavior, interval};
 
 const LOG_TARGET: &str = "holdfast::watchers::removed";
@@ -19,7 +19,7 @@ const LOG_TARGET: &str = "holdfast::watchers::removed";
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Notifies removed nodes, and reacts to this node's own removal. Spawn it as a task.
-pub async fn keep(common: Common) {
+pub async fn run(common: RuntimeHandles) {
     let Some(members) = &common.members else { return };
     let node = common.config.load().node.id;
     let mut ticks = interval(INTERVAL);
@@ -37,19 +37,19 @@ pub async fn keep(common: Common) {
         was_removed = removed;
         // Without contact to a leader, this node's member list may be out of date.
         if !removed && !members.is_lonely() && common.table.published().status().leader_id != NodeId::NONE {
-            tell_strangers(members);
+            notify_non_members(members);
         }
     }
 }
 
-fn tell_strangers(members: &Members) {
+fn notify_non_members(members: &Members) {
     let group = members.group();
     for node in members.peers().connected() {
         if !group.voters.is_empty() && !group.contains(node) {
             // Ignore the error, because the message is repeated every second.
             let _ = members
                 .peers()
-                .send(node, Frame::Order(Message::NoMember.encode()));
+                .send(node, Frame::Order(LeaderMessage::NoMember.encode()));
         }
     }
 }

@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use holdfast_cluster::liveness::Health;
 use holdfast_io::{Dataplane, clock};
-use holdfast_lns::ride_through::decision::{Decider, Forwarded, Mode, Observation, Obstacle};
+use holdfast_lns::ride_through::decision::{Decider, Forwarded, Mode, Observation, UnavailableReason};
 use holdfast_management::api::{Condition, ConditionCode};
-use holdfast_runtime::table::Common;
+use holdfast_runtime::table::RuntimeHandles;
 use holdfast_service::human;
 use holdfast_telemetry::metrics::Counter;
 
 const LOG_TARGET: &str = "holdfast::watchers::ride_through";
 
 /// Decides whether the node rides through, publishes the decision, and logs any change.
-pub(super) fn check(decider: &mut Decider, common: &Common, health: Health) {
+pub(super) fn check(decider: &mut Decider, common: &RuntimeHandles, health: Health) {
     let Some(members) = &common.members else { return };
     let (published, config) = (common.table.published(), common.config.load());
     let seen = Observation {
@@ -45,7 +45,7 @@ pub(super) fn check(decider: &mut Decider, common: &Common, health: Health) {
 }
 
 /// Returns the remaining ride-through time, or `None` if this node is not riding through.
-pub fn remaining(common: &Common) -> Option<Duration> {
+pub fn remaining(common: &RuntimeHandles) -> Option<Duration> {
     match common.table.published().ride_through.decision().mode {
         Mode::Riding { until } => Some(Duration::from_secs(
             until.checked_sub(clock::since_boot())?.as_secs() + 1,
@@ -55,7 +55,7 @@ pub fn remaining(common: &Common) -> Option<Duration> {
 }
 
 /// Returns a status warning if this node is riding through, or has lost its quorum and cannot ride through.
-pub fn condition(common: &Common) -> Option<Condition> {
+pub fn condition(common: &RuntimeHandles) -> Option<Condition> {
     if let Mode::Unable(obstacle) = common.table.published().ride_through.decision().mode {
         return Some(ConditionCode::NoRideThrough.with(format!(
             "this node cannot ride through the loss of its quorum, because {}. LACs give up the tunnels that no other \
@@ -77,13 +77,15 @@ pub fn condition(common: &Common) -> Option<Condition> {
     )))
 }
 
-const fn cause(obstacle: Obstacle) -> &'static str {
+const fn cause(obstacle: UnavailableReason) -> &'static str {
     match obstacle {
-        Obstacle::SwitchedOff => "[cluster] ride_through is false",
-        Obstacle::NotFinalized => "the last upgrade has not been finalized",
-        Obstacle::Expired => "the outage has lasted longer than [cluster] isolation_limit or two hours",
-        Obstacle::NoRoute => "it has no route to the LACs or to the core",
-        Obstacle::UpstreamOnly => {
+        UnavailableReason::SwitchedOff => "[cluster] ride_through is false",
+        UnavailableReason::NotFinalized => "the last upgrade has not been finalized",
+        UnavailableReason::Expired => {
+            "the outage has lasted longer than [cluster] isolation_limit or two hours"
+        }
+        UnavailableReason::NoRoute => "it has no route to the LACs or to the core",
+        UnavailableReason::UpstreamOnly => {
             "it gets no traffic from the core, which suggests that the other members are working"
         }
     }

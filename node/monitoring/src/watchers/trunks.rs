@@ -1,5 +1,5 @@
-//! Checks ten times per second which trunks this node can use for Ethernet pseudowires, and gives the packet threads their
-//! sockets.
+//! Checks ten times per second which trunks this node can use for Ethernet pseudowires, and gives the packet
+//! threads their sockets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -10,33 +10,33 @@ use holdfast_config::Config;
 use holdfast_dataplane::ethernet::Vlan;
 use holdfast_io::netlink::{Link, Netlink, guard_ports};
 use holdfast_io::trunk::{Trunk, TrunkSockets};
-use holdfast_runtime::table::Common;
+use holdfast_runtime::table::RuntimeHandles;
 use holdfast_runtime::table::indexes::pseudowires::{TrunkFaults, TrunkView};
 use holdfast_telemetry::throttled;
 use tokio::time::MissedTickBehavior;
 
 const LOG_TARGET: &str = "holdfast::watchers::trunks";
 
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The nftables rules that isolate whole ports are reinstalled this often, because a firewall reload can
 /// remove them.
-const GUARD_AGAIN: Duration = Duration::from_secs(10);
+const GUARD_REINSTALL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The VLANs that the pseudowires need on each trunk. The set is empty if a pseudowire uses the whole port.
-type Needs = BTreeMap<Arc<str>, BTreeSet<Vlan>>;
+type RequiredVlans = BTreeMap<Arc<str>, BTreeSet<Vlan>>;
 
 /// The unusable VLANs of one trunk, each with the reason. The key [`TrunkFaults::ALL`] means the whole trunk.
-type Faults = BTreeMap<u16, String>;
+type VlanFaults = BTreeMap<u16, String>;
 
 /// The host's network interfaces, and the indexes of those that have an IP address.
-struct Host {
+struct HostInterfaces {
     links: Vec<Link>,
     addressed: Vec<u32>,
 }
 
 #[derive(Default)]
-struct Watch {
+struct TrunkMonitor {
     sockets: BTreeMap<Arc<str>, Arc<TrunkSockets>>,
     /// Sockets that a packet thread may still use.
     retired: Vec<Arc<TrunkSockets>>,
@@ -48,9 +48,9 @@ struct Watch {
 }
 
 /// Checks the trunks periodically. Spawn it as a task.
-pub async fn keep(common: Common) {
-    let mut watch = Watch::default();
-    let mut ticks = tokio::time::interval(LOOK);
+pub async fn run(common: RuntimeHandles) {
+    let mut watch = TrunkMonitor::default();
+    let mut ticks = tokio::time::interval(POLL_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     // The first round always runs, to remove nftables rules that an earlier configuration has left.
     for round in 0_u64.. {
@@ -62,7 +62,7 @@ pub async fn keep(common: Common) {
         }
         let node = common.clone();
         let looked = tokio::task::spawn_blocking(move || {
-            if let Err(error) = watch.look(&node, &config) {
+            if let Err(error) = watch.check_trunks(&node, &config) {
                 throttled!(warn, target: LOG_TARGET, %error, "cannot list the network interfaces, so a lost trunk is not noticed");
             }
             watch
@@ -83,14 +83,14 @@ pub async fn keep(common: Common) {
     }
 }
 
-impl Watch {
-    fn look(&mut self, common: &Common, config: &Config) -> io::Result<()> {
-        let mut needs = Needs::new();
+impl TrunkMonitor {
+    fn check_trunks(&mut self, common: &RuntimeHandles, config: &Config) -> io::Result<()> {
+        let mut needs = RequiredVlans::new();
         for attachment in config.pseudowires.iter().map(|wire| wire.attachment()) {
             needs.entry(attachment.trunk).or_default().extend(attachment.vlan);
         }
-        let host = Host::read(&needs)?;
-        let guard = self.guard(&config.tun.name, &host, &needs);
+        let host = HostInterfaces::read(&needs)?;
+        let guard = self.isolate_ports(&config.tun.name, &host, &needs);
         let (before, mut faults) = (std::mem::take(&mut self.sockets), TrunkFaults::default());
         for (name, vlans) in &needs {
             let opened = host.usable(name, vlans.is_empty()).and_then(|link| {
@@ -141,7 +141,12 @@ impl Watch {
 
     /// Installs nftables rules that keep the frames of whole-port pseudowires from the host's network stack.
     /// VLANs need no rules, because the kernel ignores their tagged frames.
-    fn guard(&mut self, tun: &str, host: &Host, needs: &Needs) -> Result<(), String> {
+    fn isolate_ports(
+        &mut self,
+        tun: &str,
+        host: &HostInterfaces,
+        needs: &RequiredVlans,
+    ) -> Result<(), String> {
         let whole = needs.iter().filter(|(_, vlans)| vlans.is_empty());
         // A port stays isolated if it gets an address, because the address may have come from the customer.
         let is_port = |link: &&Link| {
@@ -156,7 +161,7 @@ impl Watch {
         if self.guarded == ports
             && self
                 .guarded_at
-                .is_some_and(|at| ports.is_empty() || at.elapsed() < GUARD_AGAIN)
+                .is_some_and(|at| ports.is_empty() || at.elapsed() < GUARD_REINSTALL_INTERVAL)
         {
             return Ok(());
         }
@@ -168,8 +173,8 @@ impl Watch {
     }
 }
 
-impl Host {
-    fn read(needs: &Needs) -> io::Result<Self> {
+impl HostInterfaces {
+    fn read(needs: &RequiredVlans) -> io::Result<Self> {
         let (mut links, mut addressed) = (Vec::new(), Vec::new());
         if !needs.is_empty() {
             let mut netlink = Netlink::open()?;
@@ -205,7 +210,7 @@ impl Host {
         }
     }
 
-    fn faults(&self, link: &Link, vlans: &BTreeSet<Vlan>) -> Faults {
+    fn faults(&self, link: &Link, vlans: &BTreeSet<Vlan>) -> VlanFaults {
         if !link.has_carrier {
             return [(TrunkFaults::ALL, "is down or has no carrier".to_owned())].into();
         }
@@ -261,7 +266,7 @@ mod tests {
 
     use super::*;
 
-    fn host(change: impl FnOnce(&mut Host)) -> Host {
+    fn host(change: impl FnOnce(&mut HostInterfaces)) -> HostInterfaces {
         let trunk = Link {
             index: 3,
             name: "eth3".to_owned(),
@@ -269,7 +274,7 @@ mod tests {
             has_carrier: true,
             ..Link::default()
         };
-        let mut host = Host {
+        let mut host = HostInterfaces {
             links: vec![trunk],
             addressed: vec![1],
         };
@@ -277,7 +282,7 @@ mod tests {
         host
     }
 
-    fn with_vlan_7(host: &mut Host) {
+    fn with_vlan_7(host: &mut HostInterfaces) {
         host.links.push(Link {
             name: "eth3.7".to_owned(),
             below: Some(3),
@@ -290,8 +295,9 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_port_must_be_of_no_use_to_the_host() {
-        let usable = |host: Host| [false, true].map(|is_whole| host.usable("eth3", is_whole).is_ok());
+    fn whole_port_is_refused_if_the_host_uses_it() {
+        let usable =
+            |host: HostInterfaces| [false, true].map(|is_whole| host.usable("eth3", is_whole).is_ok());
         assert_eq!(usable(host(|_| {})), [true, true]);
         assert_eq!(usable(host(|host| host.addressed.push(3))), [true, false]);
         assert_eq!(usable(host(with_vlan_7)), [true, false]);
@@ -304,9 +310,9 @@ mod tests {
     }
 
     #[test]
-    fn a_vlan_of_the_host_is_refused_alone_and_a_lost_carrier_refuses_all() {
+    fn host_vlan_blocks_only_that_vlan_and_carrier_loss_blocks_all() {
         let vlans = [7, 8].into_iter().filter_map(Vlan::new).collect();
-        let refused = |host: Host| {
+        let refused = |host: HostInterfaces| {
             host.faults(&host.links[0], &vlans)
                 .into_keys()
                 .collect::<Vec<_>>()

@@ -8,23 +8,23 @@ use std::time::Duration;
 
 use holdfast_cluster::limits::{IPSEC_FROM, ONWARD_FROM, ORDERS_FROM, OUTGOING_CALLS_FROM, SITES_FROM};
 use holdfast_config::Config;
-use holdfast_runtime::table::Common;
+use holdfast_runtime::table::RuntimeHandles;
 
 const LOG_TARGET: &str = "holdfast::watchers::too_early";
 
 /// If all members start together, they agree on the table version within this time.
-const AGREEMENT: Duration = Duration::from_secs(30);
+const STARTUP_DELAY: Duration = Duration::from_secs(30);
 
 /// Checks the configuration once, shortly after startup. Spawn it as a task.
-pub async fn look(common: Common) {
-    tokio::time::sleep(AGREEMENT).await;
+pub async fn check_after_startup(common: RuntimeHandles) {
+    tokio::time::sleep(STARTUP_DELAY).await;
     warn(&common, &common.config.load());
 }
 
 /// Logs a warning if `config` has sections that the cluster's table version does not support.
-pub fn warn(common: &Common, config: &Config) {
+pub fn warn(common: &RuntimeHandles, config: &Config) {
     let version = common.table.published().version();
-    let (sections, until) = early(config, version);
+    let (sections, until) = unsupported_sections(config, version);
     if common.members.is_some() && !sections.is_empty() {
         tracing::warn!(
             target: LOG_TARGET,
@@ -43,7 +43,7 @@ const LINE_RATES_FROM: u32 = 10;
 
 /// Returns the configured sections that table version `version` does not support, and the version that
 /// supports them all.
-fn early(config: &Config, version: u32) -> (Vec<&'static str>, u32) {
+fn unsupported_sections(config: &Config, version: u32) -> (Vec<&'static str>, u32) {
     let ipv6 =
         |pool: &holdfast_config::PoolConfig| !pool.ipv6.link.is_empty() || !pool.ipv6.delegated.is_empty();
     let sections = [
@@ -90,24 +90,30 @@ mod tests {
 
     use super::*;
 
-    fn of(pool: &str, more: &str, version: u32) -> (Vec<&'static str>, u32) {
+    fn unsupported_in(pool: &str, more: &str, version: u32) -> (Vec<&'static str>, u32) {
         let text = format!(
             "[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/24\"]\n{pool}\n[[lac]]\nname = \"any\"\nhost_name = \"*\"\n{more}"
         );
         let config = Config::parse(Path::new("h.toml"), &text, []).expect("a good configuration");
-        early(&config, version)
+        unsupported_sections(&config, version)
     }
 
     #[test]
-    fn sections_that_an_older_program_does_not_know() {
-        assert_eq!(of("", "", 1), (Vec::new(), 0));
+    fn lists_sections_that_need_a_newer_table_version() {
+        assert_eq!(unsupported_in("", "", 1), (Vec::new(), 0));
         let ipv6 = "link_prefixes = [\"2001:db8::/48\"]";
         let filter = "[[filter]]\nname = \"f\"\nrules = [\"deny in tcp from any to any 25\"]\n";
         let forward = "[[forward]]\nname = \"n\"\nlacs = [\"any\"]\nendpoints = [\"192.0.2.1\"]\n";
-        assert_eq!(of(ipv6, filter, 4), (vec!["[[filter]]", "IPv6 in [[pool]]"], 5));
+        assert_eq!(
+            unsupported_in(ipv6, filter, 4),
+            (vec!["[[filter]]", "IPv6 in [[pool]]"], 5)
+        );
         let all = [filter, forward].concat();
-        assert_eq!(of("", &all, 4), (vec!["[[filter]]", "[[forward]]"], 8));
-        assert_eq!(of("", &all, 7), (vec!["[[forward]]"], 8));
-        assert_eq!(of("", &all, 8).0, [""; 0]);
+        assert_eq!(
+            unsupported_in("", &all, 4),
+            (vec!["[[filter]]", "[[forward]]"], 8)
+        );
+        assert_eq!(unsupported_in("", &all, 7), (vec!["[[forward]]"], 8));
+        assert_eq!(unsupported_in("", &all, 8).0, [""; 0]);
     }
 }

@@ -2,15 +2,15 @@
 
 use holdfast_cluster::records::{TunnelRow, TunnelState};
 use holdfast_cluster::{Initiator, NodeId, Table};
-use holdfast_control::actors::context::Shared;
+use holdfast_control::actors::context::NodeHandles;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_management::api::{Target, TunnelInfo};
 use holdfast_protocol::TunnelId;
 use holdfast_telemetry::names;
 
-use crate::queries::search::There;
+use crate::queries::search::FoundSession;
 
-pub(super) fn rows_after(table: &Table, after: Option<Target>, limit: usize) -> Vec<There> {
+pub(super) fn rows_after(table: &Table, after: Option<Target>, limit: usize) -> Vec<FoundSession> {
     let first = match after {
         None => None,
         Some(Target::Tunnel(tunnel) | Target::Session(tunnel, _)) => Some(tunnel),
@@ -28,7 +28,7 @@ pub(super) fn rows_after(table: &Table, after: Option<Target>, limit: usize) -> 
 
 /// Returns the sessions of one user, or of all users. Searches the directory, so that the table's thread does
 /// not have to scan every session.
-pub(crate) fn listed(shared: &Shared, user: Option<&[u8]>) -> Vec<There> {
+pub(crate) fn list_sessions(shared: &NodeHandles, user: Option<&[u8]>) -> Vec<FoundSession> {
     let users = shared.engine.subscribers.users.load_full();
     shared.directory.select(usize::MAX, |_, facts| {
         let row = &facts.row;
@@ -41,7 +41,7 @@ pub(crate) fn listed(shared: &Shared, user: Option<&[u8]>) -> Vec<There> {
 }
 
 /// Returns the first `limit` sessions whose IDs follow `after`, sorted by ID.
-pub(crate) fn page_of(mut all: Vec<There>, after: Option<Target>, limit: usize) -> Vec<There> {
+pub(crate) fn page_of(mut all: Vec<FoundSession>, after: Option<Target>, limit: usize) -> Vec<FoundSession> {
     all.retain(|((tunnel, session), _)| Some(Target::Session(*tunnel, *session)) > after);
     all.sort_unstable_by_key(|(ids, _)| *ids);
     all.truncate(limit);

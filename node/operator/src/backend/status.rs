@@ -5,7 +5,7 @@ use std::sync::PoisonError;
 
 use holdfast_aaa::radius::client::ServerState;
 use holdfast_cluster::records::TunnelState;
-use holdfast_control::actors::context::Shared;
+use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_management::api::{PoolStatus, PrefixPoolStatus, RadiusStatus, ShardStatus, StateCount};
 use holdfast_protocol::TunnelId;
@@ -38,7 +38,7 @@ impl NodeBackend {
 }
 
 /// The IPv4 pools, the addresses in use outside them, and the IPv6 pools.
-pub(crate) fn pools(shared: &Shared) -> (Vec<PoolStatus>, u64, Vec<PrefixPoolStatus>) {
+pub(crate) fn pools(shared: &NodeHandles) -> (Vec<PoolStatus>, u64, Vec<PrefixPoolStatus>) {
     let (subscribers, now) = (&shared.engine.subscribers, clock::since_boot());
     let (pools, outside) = {
         let pools = subscribers.pools.lock().unwrap_or_else(PoisonError::into_inner);
@@ -52,7 +52,7 @@ pub(crate) fn pools(shared: &Shared) -> (Vec<PoolStatus>, u64, Vec<PrefixPoolSta
 }
 
 /// Updates the current usage of each limit in the metrics.
-pub(crate) fn note_current(shared: &Shared) {
+pub(crate) fn update_limit_usage(shared: &NodeHandles) {
     shared.engine.publish_limits();
     let (metrics, directory) = (&shared.metrics, &shared.directory);
     let (half_open, waiting) = {
@@ -88,15 +88,15 @@ pub(crate) fn note_current(shared: &Shared) {
 }
 
 /// The numbers of tunnels and sessions in each state.
-pub(super) struct Census {
+pub(super) struct StateCounts {
     pub(super) tunnels: BTreeMap<&'static str, u64>,
     pub(super) sessions: BTreeMap<&'static str, u64>,
     pub(super) tunnel_ids: Vec<TunnelId>,
     pub(super) session_tunnels: Vec<(TunnelId, u64)>,
 }
 
-impl Census {
-    pub(super) fn of(directory: &Directory) -> Self {
+impl StateCounts {
+    pub(super) fn from_directory(directory: &Directory) -> Self {
         let mut census = Self {
             tunnels: BTreeMap::new(),
             sessions: BTreeMap::new(),

@@ -5,29 +5,29 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
-use holdfast_control::actors::context::Shared;
-use holdfast_management::api::ClusterOrder;
+use holdfast_control::actors::context::NodeHandles;
+use holdfast_management::api::ClusterOperation;
 use holdfast_runtime::members::Members;
-use holdfast_runtime::members::joining::{Step, View};
+use holdfast_runtime::members::joining::{MembershipStep, MembershipView};
 use tokio::time::sleep;
 
 use super::leader_commands;
 
 const LOG_TARGET: &str = "holdfast::operator::automatic";
 
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The delay after a membership change has failed.
-const PAUSE: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Keeps the membership in line with the configuration. Spawn it as a task.
-pub async fn keep(shared: Arc<Shared>) {
+pub async fn reconcile_membership(shared: Arc<NodeHandles>) {
     let Some(members) = &shared.members else { return };
     if !shared.config.load().is_automatic() {
         return;
     }
     let mut said = String::new();
     loop {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
         members.forget_removed(&shared.config.load());
         if members.is_removed(shared.config.load().node.id) {
             // This node was removed, but may be listed in the configuration files again or still. Ask to
@@ -35,15 +35,15 @@ pub async fn keep(shared: Arc<Shared>) {
             members.knock();
             continue;
         }
-        let Some(step) = view(&shared, members).next_step() else {
+        let Some(step) = membership_view(&shared, members).next_step() else {
             continue;
         };
         let order = match step {
-            Step::Add(node) => ClusterOrder::Add { node },
-            Step::Remove(node) => ClusterOrder::Remove { node },
+            MembershipStep::Add(node) => ClusterOperation::Add { node },
+            MembershipStep::Remove(node) => ClusterOperation::Remove { node },
         };
-        let step = leader_commands::in_words(order);
-        match leader_commands::carry_out(&shared, members, order).await {
+        let step = leader_commands::describe_command(order);
+        match leader_commands::execute_on_leader(&shared, members, order).await {
             Ok(_) => {
                 said.clear();
                 tracing::info!(target: LOG_TARGET, step, "changed the cluster membership to match the configuration");
@@ -58,18 +58,18 @@ pub async fn keep(shared: Arc<Shared>) {
                     );
                 }
                 said = text;
-                sleep(PAUSE).await;
+                sleep(RETRY_DELAY).await;
             }
         }
     }
 }
 
-fn view(shared: &Shared, members: &Members) -> View {
+fn membership_view(shared: &NodeHandles, members: &Members) -> MembershipView {
     let config = shared.config.load();
     let listed = config.members.iter().map(|member| member.id);
     let differs = |node: &NodeId| members.agreements().has_other_members(*node);
     let group = members.group();
-    View {
+    MembershipView {
         me: config.node.id,
         leader: shared.table.published().status().leader_id,
         listed: listed.clone().collect(),

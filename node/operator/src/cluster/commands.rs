@@ -6,10 +6,12 @@ use std::collections::BTreeMap;
 use holdfast_cluster::commands::Move;
 use holdfast_cluster::table::Shares;
 use holdfast_cluster::{NodeId, Verdict};
-use holdfast_control::actors::context::Shared;
+use holdfast_control::actors::context::NodeHandles;
 use holdfast_dataplane::ipsec::Mode;
 use holdfast_io::clock;
-use holdfast_management::api::{ApiError, ClusterOrder, ClusterStatus, Condition, ConditionCode, ErrorCode};
+use holdfast_management::api::{
+    ApiError, ClusterOperation, ClusterStatus, Condition, ConditionCode, ErrorCode,
+};
 use holdfast_runtime::members::Members;
 use holdfast_runtime::members::placement::plan_moves;
 use holdfast_runtime::peers::revocation::Revocation;
@@ -18,17 +20,17 @@ use tokio::sync::oneshot;
 use tokio::time::{Duration, timeout};
 
 use super::{frozen, handover, leader_commands, rolling_restart, status};
-use crate::backend::Process;
+use crate::backend::ProcessState;
 use crate::recovery::promotion::Candidate;
 
 /// How long to wait for the table to accept or reject a move.
-const PATIENCE: Duration = Duration::from_secs(5);
+const MOVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Executes a cluster command, and returns the resulting cluster status.
-pub async fn carry_out(
-    shared: &Shared,
-    process: &Process,
-    order: ClusterOrder,
+pub async fn execute(
+    shared: &NodeHandles,
+    process: &ProcessState,
+    order: ClusterOperation,
 ) -> Result<ClusterStatus, ApiError> {
     let Some(members) = &shared.members else {
         return Err(ApiError::new(
@@ -36,12 +38,12 @@ pub async fn carry_out(
             "this is a standalone node: its configuration has no [cluster] section",
         ));
     };
-    if !matches!(order, ClusterOrder::Show | ClusterOrder::TakeTurn { .. }) {
-        frozen::refuse(shared)?;
+    if !matches!(order, ClusterOperation::Show | ClusterOperation::TakeTurn { .. }) {
+        frozen::refuse_if_frozen(shared)?;
     }
     let groups_moved = match order {
-        ClusterOrder::Show => 0,
-        ClusterOrder::Promote { force } => {
+        ClusterOperation::Show => 0,
+        ClusterOperation::Promote { force } => {
             let (config, table) = (&shared.config.load_full(), &shared.table);
             return Candidate {
                 config,
@@ -51,17 +53,19 @@ pub async fn carry_out(
             .promote(force)
             .await;
         }
-        ClusterOrder::TakeTurn { .. } => rolling_restart::take(shared, members).await.map(|()| 0)?,
-        ClusterOrder::Drain { .. } | ClusterOrder::Undrain { .. } | ClusterOrder::Rebalance => {
+        ClusterOperation::TakeTurn { .. } => {
+            rolling_restart::acquire_lock(shared, members).await.map(|()| 0)?
+        }
+        ClusterOperation::Drain { .. } | ClusterOperation::Undrain { .. } | ClusterOperation::Rebalance => {
             move_groups(shared, members, order).await?
         }
-        ClusterOrder::Add { .. } | ClusterOrder::Remove { .. } => {
-            leader_commands::carry_out(shared, members, order).await?
+        ClusterOperation::Add { .. } | ClusterOperation::Remove { .. } => {
+            leader_commands::execute_on_leader(shared, members, order).await?
         }
     };
     let mut status = status::show(shared, members, process).await?;
     status.groups_moved = groups_moved;
-    if let Some(text) = handover::given_again(&status, order) {
+    if let Some(text) = handover::drain_undone_warning(&status, order) {
         status.conditions.push(Condition {
             since_unix_s: clock::unix().as_secs(),
             ..ConditionCode::DrainUndone.with(&text)
@@ -73,8 +77,8 @@ pub async fn carry_out(
 
 /// Revokes a certificate on all members.
 pub async fn revoke(
-    shared: &Shared,
-    process: &Process,
+    shared: &NodeHandles,
+    process: &ProcessState,
     certificate: &str,
     node: NodeId,
 ) -> Result<ClusterStatus, ApiError> {
@@ -88,31 +92,31 @@ pub async fn revoke(
         let revoked = members.peers().revoke(revocation);
         revoked.map_err(|error| ApiError::new(ErrorCode::Unavailable, error.to_string()))?;
     }
-    carry_out(shared, process, ClusterOrder::Show).await
+    execute(shared, process, ClusterOperation::Show).await
 }
 
 /// Moves tunnel groups as the command requires. Returns the number of groups moved.
 pub(crate) async fn move_groups(
-    shared: &Shared,
+    shared: &NodeHandles,
     members: &Members,
-    order: ClusterOrder,
+    order: ClusterOperation,
 ) -> Result<u32, ApiError> {
     let moves = plan(shared, members, order)?;
     let drained = match order {
-        ClusterOrder::Drain { node } => Some(node),
+        ClusterOperation::Drain { node } => Some(node),
         _ => None,
     };
     let must_have = match order {
-        ClusterOrder::Undrain { node } => Some(node),
+        ClusterOperation::Undrain { node } => Some(node),
         _ => None,
     };
-    handover::give(shared, members, moves, drained, must_have).await
+    handover::transfer_groups(shared, members, moves, drained, must_have).await
 }
 
 /// Gives a node that runs for the first time its full share of the groups, and returns how many have moved.
 /// The plan includes all serving members, running or not, because nodes that start together disagree about
 /// which are running and would take each other's groups.
-pub(crate) async fn move_first_share(shared: &Shared, members: &Members) -> Result<u32, ApiError> {
+pub(crate) async fn move_first_share(shared: &NodeHandles, members: &Members) -> Result<u32, ApiError> {
     let node = shared.table.published().me();
     let mut serving = members.group().voters.clone();
     let is_voter = serving.contains(&node);
@@ -125,38 +129,42 @@ pub(crate) async fn move_first_share(shared: &Shared, members: &Members) -> Resu
         )),
         (true, true) => Ok(0),
         (true, false) => {
-            fit_owners(members, None, Some(node))?;
-            handover::give(shared, members, moves, None, Some(node)).await
+            eligible_owners(members, None, Some(node))?;
+            handover::transfer_groups(shared, members, moves, None, Some(node)).await
         }
     }
 }
 
 /// Returns the groups to move, keyed by their new owner.
 fn plan(
-    shared: &Shared,
+    shared: &NodeHandles,
     members: &Members,
-    order: ClusterOrder,
+    order: ClusterOperation,
 ) -> Result<BTreeMap<NodeId, Vec<u32>>, ApiError> {
     let (from, to): (Option<NodeId>, Option<NodeId>) = match order {
-        ClusterOrder::Drain { node } | ClusterOrder::Remove { node } => {
-            (Some(known(shared, members, node)?), None)
+        ClusterOperation::Drain { node } | ClusterOperation::Remove { node } => {
+            (Some(require_member(shared, members, node)?), None)
         }
-        ClusterOrder::Undrain { node } => (None, Some(known(shared, members, node)?)),
-        ClusterOrder::Rebalance => (None, None),
-        ClusterOrder::Show
-        | ClusterOrder::Add { .. }
-        | ClusterOrder::Promote { .. }
-        | ClusterOrder::TakeTurn { .. } => {
+        ClusterOperation::Undrain { node } => (None, Some(require_member(shared, members, node)?)),
+        ClusterOperation::Rebalance => (None, None),
+        ClusterOperation::Show
+        | ClusterOperation::Add { .. }
+        | ClusterOperation::Promote { .. }
+        | ClusterOperation::TakeTurn { .. } => {
             return Ok(BTreeMap::new());
         }
     };
-    let owners = fit_owners(members, from, to)?;
+    let owners = eligible_owners(members, from, to)?;
     Ok(plan_moves(&shares(shared), &owners, from, to))
 }
 
 /// Returns the nodes that can take groups from `from`. The error explains why there is none, or why `to` is
 /// not among them.
-fn fit_owners(members: &Members, from: Option<NodeId>, to: Option<NodeId>) -> Result<Vec<NodeId>, ApiError> {
+fn eligible_owners(
+    members: &Members,
+    from: Option<NodeId>,
+    to: Option<NodeId>,
+) -> Result<Vec<NodeId>, ApiError> {
     let can_own = |node: NodeId| members.can_own(node);
     let alive = members.alive();
     let mut owners: Vec<NodeId> = alive.iter().copied().filter(|node| can_own(*node)).collect();
@@ -204,7 +212,7 @@ fn fit_owners(members: &Members, from: Option<NodeId>, to: Option<NodeId>) -> Re
 }
 
 /// Returns this node's view of the groups and their owners.
-pub(crate) fn shares(shared: &Shared) -> Shares {
+pub(crate) fn shares(shared: &NodeHandles) -> Shares {
     let tied = shared.directory.ipsec_tunnels(Mode::Transport).into_iter();
     Shares::new(
         |group| shared.table.published().owner(group),
@@ -212,7 +220,7 @@ pub(crate) fn shares(shared: &Shared) -> Shares {
     )
 }
 
-fn known(shared: &Shared, members: &Members, node: NodeId) -> Result<NodeId, ApiError> {
+fn require_member(shared: &NodeHandles, members: &Members, node: NodeId) -> Result<NodeId, ApiError> {
     let config = shared.config.load();
     let is_member = config.has_member(node) || members.group().contains(node);
     is_member
@@ -221,10 +229,10 @@ fn known(shared: &Shared, members: &Members, node: NodeId) -> Result<NodeId, Api
 }
 
 /// Proposes a move to the table, and waits for the result.
-pub(crate) async fn propose(shared: &Shared, command: Move) -> Result<(), ApiError> {
+pub(crate) async fn propose(shared: &NodeHandles, command: Move) -> Result<(), ApiError> {
     let (waiter, verdict) = oneshot::channel();
     shared.table.propose(ReplyTo::Waiter(waiter), command);
-    match timeout(PATIENCE, verdict).await {
+    match timeout(MOVE_TIMEOUT, verdict).await {
         Ok(Ok(Verdict::Accepted { .. })) => Ok(()),
         Ok(Ok(Verdict::Refused(refusal))) => Err(ApiError::new(ErrorCode::Unavailable, refusal.to_string())),
         Ok(Err(_)) | Err(_) => Err(ApiError::new(

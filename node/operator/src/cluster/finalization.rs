@@ -18,7 +18,7 @@ use holdfast_cluster::limits::{
 use holdfast_cluster::replica::{Replica, VersionCeiling};
 use holdfast_cluster::{NodeId, Verdict};
 use holdfast_config::Config;
-use holdfast_control::actors::context::Shared;
+use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_management::api::{ApiError, ErrorCode, Finalized, PendingFinalization};
 use holdfast_monitoring::http::exposition::Exposition;
@@ -28,8 +28,8 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
 use self::countdown::{Due, Obstacle, Report, Survey};
-use self::stored::Stored;
-use super::member_rpc::{AllMembers, Question};
+use self::stored::StoredCountdown;
+use super::member_rpc::{MemberRequest, MemberRpc};
 
 const LOG_TARGET: &str = "holdfast::operator::finalization";
 
@@ -51,12 +51,12 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(15);
 #[derive(Debug)]
 pub struct Finalization {
     state: Mutex<State>,
-    members: OnceLock<Weak<AllMembers>>,
+    members: OnceLock<Weak<MemberRpc>>,
 }
 
 #[derive(Debug)]
 struct State {
-    stored: Stored,
+    stored: StoredCountdown,
     last_survey: Option<Survey>,
 }
 
@@ -64,7 +64,7 @@ impl Finalization {
     /// Reads the stored countdown, and keeps `replica` from raising the table version too far.
     pub fn open(config: &Config, replica: &mut Replica) -> Self {
         let (node, table) = (&config.node, replica.table());
-        let mut stored = Stored::read(&node.data_dir, table.incarnation(node.id).unwrap_or(0));
+        let mut stored = StoredCountdown::read(&node.data_dir, table.incarnation(node.id).unwrap_or(0));
         // A node that joins a cluster also starts with an empty table, but not as a voter.
         if table.known_nodes().next().is_none() && replica.members().voters.contains(&node.id) {
             stored.is_founder = true;
@@ -83,7 +83,7 @@ impl Finalization {
     }
 
     /// Executes `holdfast cluster finalize`.
-    pub(crate) async fn finalize(&self, shared: &Shared) -> Result<Finalized, ApiError> {
+    pub(crate) async fn finalize(&self, shared: &NodeHandles) -> Result<Finalized, ApiError> {
         let refusal =
             |code, why: String| ApiError::new(code, format!("the upgrade was not finalized: {why}"));
         let previous_version = shared.table.published().version();
@@ -94,7 +94,7 @@ impl Finalization {
             survey(&all)
                 .await
                 .map_err(|obstacle| refusal(ErrorCode::Unavailable, obstacle.to_string()))?;
-            raise(shared, "operator").await?;
+            raise_table_version(shared, "operator").await?;
         }
         Ok(Finalized {
             previous_version,
@@ -104,7 +104,7 @@ impl Finalization {
     }
 
     /// This node's answer in a survey.
-    pub(crate) async fn report(&self, shared: &Shared) -> Report {
+    pub(crate) async fn report(&self, shared: &NodeHandles) -> Report {
         let obstacle = own_obstacle(shared).await;
         Report {
             version: COMMAND_VERSION,
@@ -118,7 +118,7 @@ impl Finalization {
     }
 
     /// Returns the state of the pending finalization, or `None` if the upgrade is finalized.
-    pub(crate) fn pending(&self, shared: &Shared) -> Option<PendingFinalization> {
+    pub(crate) fn pending(&self, shared: &NodeHandles) -> Option<PendingFinalization> {
         let table_version = shared.table.published().version();
         let remaining = match self.state().last_survey {
             Some(Ok(Due::In(time))) => Ok(time),
@@ -137,7 +137,7 @@ impl Finalization {
         })
     }
 
-    pub(crate) fn metrics(&self, out: &mut Exposition, shared: &Shared) {
+    pub(crate) fn metrics(&self, out: &mut Exposition, shared: &NodeHandles) {
         let pending = self.pending(shared);
         let help = "1 while an upgrade is not finalized and can be rolled back.";
         out.gauge("finalization_pending", help, &[], u8::from(pending.is_some()));
@@ -167,11 +167,11 @@ impl Finalization {
 }
 
 /// Runs the countdown until the upgrade is finalized. Spawn it as a task.
-pub async fn keep(all: Arc<AllMembers>) {
+pub async fn run_countdown(all: Arc<MemberRpc>) {
     let (shared, this) = (&all.backend.shared, &all.backend.process.finalization);
     let published = shared.table.published();
     let directory = || shared.config.load().node.data_dir.clone();
-    let write = |stored: Stored| {
+    let write = |stored: StoredCountdown| {
         let directory = directory();
         spawn_blocking(move || stored.write(&directory))
     };
@@ -185,7 +185,7 @@ pub async fn keep(all: Arc<AllMembers>) {
         let survey = survey(&all).await;
         if survey == Ok(Due::In(Duration::ZERO))
             && published.leads()
-            && let Err(error) = raise(shared, "auto_finalize").await
+            && let Err(error) = raise_table_version(shared, "auto_finalize").await
         {
             tracing::warn!(target: LOG_TARGET, "{error}");
         }
@@ -198,30 +198,33 @@ pub async fn keep(all: Arc<AllMembers>) {
             state.last_survey = Some(survey);
             state.stored
         };
-        if stored.countdown.has_outdated(&written.countdown) {
+        if stored.countdown.needs_saving(&written.countdown) {
             written = stored;
             let _ = write(written).await;
         }
         sleep(SURVEY_INTERVAL).await;
     }
     let directory = directory();
-    spawn_blocking(move || Stored::remove(&directory));
+    spawn_blocking(move || StoredCountdown::remove(&directory));
 }
 
 /// Queries every member, including witnesses and learners.
-async fn survey(all: &Arc<AllMembers>) -> Survey {
+async fn survey(all: &Arc<MemberRpc>) -> Survey {
     let shared = &all.backend.shared;
     let group = || shared.members.iter().flat_map(|members| members.group().all());
     let mut nodes = std::collections::BTreeSet::from_iter(group());
     nodes.insert(shared.table.published().me());
-    let asking: JoinSet<_> = nodes.iter().map(|node| ask(all.clone(), *node)).collect();
+    let asking: JoinSet<_> = nodes
+        .iter()
+        .map(|node| query_member(all.clone(), *node))
+        .collect();
     let mut answers = asking.join_all().await;
     let added_meanwhile = group().filter(|node| !nodes.contains(node));
     answers.extend(added_meanwhile.map(|node| (node, Err(Obstacle::NoAnswer(node)))));
     countdown::evaluate(answers)
 }
 
-async fn ask(all: Arc<AllMembers>, node: NodeId) -> (NodeId, Result<Report, Obstacle>) {
+async fn query_member(all: Arc<MemberRpc>, node: NodeId) -> (NodeId, Result<Report, Obstacle>) {
     // An older release does not support this query, but sends its version when it connects.
     let peers = all
         .backend
@@ -239,11 +242,11 @@ async fn ask(all: Arc<AllMembers>, node: NodeId) -> (NodeId, Result<Report, Obst
     {
         return (node, Err(Obstacle::OlderRelease(node)));
     }
-    let answer = all.ask(Some(node), Question::Finalization).await;
+    let answer = all.ask(Some(node), MemberRequest::Finalization).await;
     (node, answer.map_err(|_| Obstacle::NoAnswer(node)))
 }
 
-async fn own_obstacle(shared: &Shared) -> Option<Obstacle> {
+async fn own_obstacle(shared: &NodeHandles) -> Option<Obstacle> {
     let (published, members) = (shared.table.published(), shared.members.as_ref());
     // Never finalize with a failed session table, because that failure is a reason to roll back.
     let is_working = timeout(TABLE_TIMEOUT, shared.table.peek(|_| ())).await == Ok(Some(()));
@@ -263,7 +266,7 @@ async fn own_obstacle(shared: &Shared) -> Option<Obstacle> {
     is_replaced.then_some(Obstacle::BinaryReplaced(published.me()))
 }
 
-async fn raise(shared: &Shared, cause: &str) -> Result<(), ApiError> {
+async fn raise_table_version(shared: &NodeHandles, cause: &str) -> Result<(), ApiError> {
     let (version, (waiter, verdict)) = (COMMAND_VERSION, oneshot::channel());
     shared.table.propose(ReplyTo::Waiter(waiter), Raise { version });
     let Ok(Ok(Verdict::Accepted { .. })) = timeout(COMMIT_TIMEOUT, verdict).await else {

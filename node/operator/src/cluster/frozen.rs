@@ -6,29 +6,29 @@ use std::time::Duration;
 
 use holdfast_cluster::liveness::Health;
 use holdfast_cluster::{Initiator, NodeId};
-use holdfast_control::actors::context::Shared;
+use holdfast_control::actors::context::NodeHandles;
 use holdfast_management::api::{
     ApiError, Condition, ConditionCode, ErrorCode, NodeStatus, TableFailure, Target, TunnelInfo,
 };
 use holdfast_monitoring::http::exposition::Exposition;
 use holdfast_monitoring::watchers::frozen::text;
 use holdfast_protocol::{Group, TunnelId};
-use holdfast_runtime::table::Common;
+use holdfast_runtime::table::RuntimeHandles;
 use holdfast_runtime::table::indexes::directory::TunnelFacts;
 use holdfast_telemetry::names;
 
-use crate::Process;
+use crate::ProcessState;
 use crate::backend::tunnel_state;
 use crate::queries::ipsec;
 
 /// How often a waiting query checks whether a thread hangs.
-const HANG_CHECK: Duration = Duration::from_millis(250);
+const HANG_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Awaits work that needs the table thread or the disk, and gives up if a thread hangs.
-pub(crate) async fn unless_hung<T>(process: &Process, work: impl Future<Output = T>) -> Option<T> {
+pub(crate) async fn unless_hung<T>(process: &ProcessState, work: impl Future<Output = T>) -> Option<T> {
     let mut work = std::pin::pin!(work);
     loop {
-        let done = tokio::time::timeout(HANG_CHECK, &mut work).await.ok();
+        let done = tokio::time::timeout(HANG_POLL_INTERVAL, &mut work).await.ok();
         if done.is_some() || process.pulses.condition().health == Health::Hung {
             return done;
         }
@@ -36,7 +36,7 @@ pub(crate) async fn unless_hung<T>(process: &Process, work: impl Future<Output =
 }
 
 /// Returns an error if the session table has failed. Commands that need the table call this first.
-pub(crate) fn refuse(common: &Common) -> Result<(), ApiError> {
+pub(crate) fn refuse_if_frozen(common: &RuntimeHandles) -> Result<(), ApiError> {
     match common.table.published().frozen() {
         Some(failure) => Err(ApiError::new(ErrorCode::Unavailable, text(failure))),
         None => Ok(()),
@@ -44,7 +44,7 @@ pub(crate) fn refuse(common: &Common) -> Result<(), ApiError> {
 }
 
 /// The tunnels in the order of their IDs, each with its number of sessions.
-pub(crate) fn tunnels(common: &Common) -> Vec<(TunnelId, TunnelFacts, u64)> {
+pub(crate) fn tunnels(common: &RuntimeHandles) -> Vec<(TunnelId, TunnelFacts, u64)> {
     let mut all = BTreeMap::new();
     common
         .directory
@@ -56,7 +56,7 @@ pub(crate) fn tunnels(common: &Common) -> Vec<(TunnelId, TunnelFacts, u64)> {
 }
 
 /// One page of `holdfast tunnels`. The directory lacks the peer's vendor name and receive window.
-pub(crate) fn tunnel_infos(shared: &Shared, after: Option<Target>, limit: usize) -> Vec<TunnelInfo> {
+pub(crate) fn tunnel_infos(shared: &NodeHandles, after: Option<Target>, limit: usize) -> Vec<TunnelInfo> {
     let published = shared.table.published();
     let info = |(id, facts, sessions): (TunnelId, TunnelFacts, u64)| TunnelInfo {
         tunnel_id: id.get(),
@@ -93,7 +93,7 @@ pub(crate) fn tunnel_infos(shared: &Shared, after: Option<Target>, limit: usize)
 }
 
 /// Groups, tunnels and sessions by their owner.
-pub(crate) fn owned(common: &Common) -> BTreeMap<NodeId, (u32, u64, u64)> {
+pub(crate) fn counts_by_owner(common: &RuntimeHandles) -> BTreeMap<NodeId, (u32, u64, u64)> {
     let published = common.table.published();
     let mut owned: BTreeMap<NodeId, (u32, u64, u64)> = BTreeMap::new();
     for (id, _, count) in tunnels(common) {
@@ -106,7 +106,7 @@ pub(crate) fn owned(common: &Common) -> BTreeMap<NodeId, (u32, u64, u64)> {
 }
 
 /// Marks the frozen members, and returns the conditions of those other than this node.
-pub(crate) fn mark(common: &Common, nodes: &mut [NodeStatus]) -> Vec<Condition> {
+pub(crate) fn mark_frozen_members(common: &RuntimeHandles, nodes: &mut [NodeStatus]) -> Vec<Condition> {
     let published = common.table.published();
     let others = common
         .members

@@ -14,13 +14,13 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_cluster::commands::Move;
-use holdfast_control::actors::context::Shared;
+use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
-use holdfast_lns::handover::{FINISH, Handover, LEAVE, Phase};
-use holdfast_management::api::{ApiError, ClusterOrder, ClusterStatus, ErrorCode};
+use holdfast_lns::handover::{FINISH_TIMEOUT, Handover, Phase, TRANSFER_TIMEOUT};
+use holdfast_management::api::{ApiError, ClusterOperation, ClusterStatus, ErrorCode};
 use holdfast_protocol::Group;
 use holdfast_runtime::members::Members;
-use holdfast_runtime::members::handover::{HandOver, Notice};
+use holdfast_runtime::members::handover::{HandoverMessage, HandoverRequest};
 use holdfast_runtime::peers::Frame;
 use holdfast_runtime::table::ReplyTo;
 use holdfast_telemetry::metrics::Counter;
@@ -32,38 +32,38 @@ use super::membership;
 const LOG_TARGET: &str = "holdfast::operator::handover";
 
 /// How often to check which groups are ready to move, and which have moved.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A move that is not committed within this time is proposed again, because a change of leader may have lost
 /// it.
-const AGAIN: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long to wait for the owner beyond its own time limit for the handover.
-const ANSWER: Duration = Duration::from_secs(1);
+const OWNER_TIMEOUT_MARGIN: Duration = Duration::from_secs(1);
 
 /// How long a drained leader may take to transfer the leadership.
-const LEAD: Duration = Duration::from_secs(2);
+const LEADERSHIP_TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long to wait for the notices of other nodes that are stopping at the same time. Those nodes must not
 /// receive any groups.
-const OTHERS_HEARD: Duration = Duration::from_millis(50);
+const STOP_NOTICE_DELAY: Duration = Duration::from_millis(50);
 
 /// How long to wait for the shards to relay their held messages to the new owners.
-const LAST_RELAYS: Duration = Duration::from_millis(50);
+const RELAY_FLUSH_DELAY: Duration = Duration::from_millis(50);
 
 /// The planned new owner of each group. `NodeId::NONE` means any node.
-type Wanted = BTreeMap<Group, NodeId>;
+type PlannedOwners = BTreeMap<Group, NodeId>;
 
 /// Performs the handovers that other members request, for as long as the node runs. Spawn it as a task.
-pub async fn serve(shared: Arc<Shared>) {
+pub async fn serve(shared: Arc<NodeHandles>) {
     let orders = shared.members.as_ref().and_then(|members| members.hand_overs());
     let Some(mut orders) = orders else { return };
-    while let Some(HandOver { groups, to, lead }) = orders.recv().await {
+    while let Some(HandoverRequest { groups, to, lead }) = orders.recv().await {
         let shared = shared.clone();
         tokio::spawn(async move {
             hand_over(&shared, groups.into_iter().map(|group| (group, to)).collect()).await;
             if lead {
-                pass_lead_on(&shared).await;
+                transfer_own_leadership(&shared).await;
             }
         });
     }
@@ -74,15 +74,15 @@ pub async fn serve(shared: Arc<Shared>) {
 ///
 /// The node `drained` also gives up the leadership. If a group planned for `must_have` goes to another node,
 /// it is moved again, because some members may not have learned yet that `must_have` is serving.
-pub async fn give(
-    shared: &Shared,
+pub async fn transfer_groups(
+    shared: &NodeHandles,
     members: &Members,
     moves: BTreeMap<NodeId, Vec<u32>>,
     drained: Option<NodeId>,
     must_have: Option<NodeId>,
 ) -> Result<u32, ApiError> {
     let published = shared.table.published();
-    let mut here = Wanted::new();
+    let mut here = PlannedOwners::new();
     let mut elsewhere: BTreeMap<(NodeId, NodeId), Vec<Group>> = BTreeMap::new();
     let mut left: Vec<(Group, NodeId, NodeId)> = Vec::new();
     for (to, groups) in moves {
@@ -99,26 +99,26 @@ pub async fn give(
     let count = left.len() as u32;
     let mut at_once = Vec::new();
     for ((from, to), groups) in elsewhere {
-        let order = HandOver {
+        let order = HandoverRequest {
             groups: groups.clone(),
             to,
             lead: false,
         };
-        let order = Frame::Order(Notice::HandOver(order).encode());
+        let order = Frame::Order(HandoverMessage::HandOver(order).encode());
         if !members.is_alive(from) || !members.peers().send(from, order) {
             at_once.extend(groups.into_iter().map(|group| (group, from, to)));
         }
     }
-    move_now(shared, members, at_once).await?;
+    move_without_handover(shared, members, at_once).await?;
     hand_over(shared, here).await;
-    let until = Instant::now() + FINISH + LEAVE + ANSWER;
+    let until = Instant::now() + FINISH_TIMEOUT + TRANSFER_TIMEOUT + OWNER_TIMEOUT_MARGIN;
     let is_left = |(group, from, to): &(Group, NodeId, NodeId)| {
         let owner = published.owner(*group);
         owner == *from || (must_have == Some(*to) && owner != *to)
     };
     left.retain(is_left);
     while !left.is_empty() && Instant::now() < until {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
         left.retain(is_left);
     }
     if !left.is_empty() {
@@ -127,18 +127,18 @@ pub async fn give(
             groups = left.len(),
             "the owner did not hand over these tunnel groups in time; reassigning them without a handover"
         );
-        move_now(shared, members, left).await?;
+        move_without_handover(shared, members, left).await?;
     }
     if let Some(drained) = drained {
         members.tell_drained(drained, published.me());
-        take_lead_from(shared, members, drained).await;
+        transfer_leadership_from(shared, members, drained).await;
     }
     Ok(count)
 }
 
 /// Returns a warning if a drained node owns groups again, because of another command or a failover.
-pub fn given_again(status: &ClusterStatus, order: ClusterOrder) -> Option<String> {
-    let ClusterOrder::Drain { node } = order else {
+pub fn drain_undone_warning(status: &ClusterStatus, order: ClusterOperation) -> Option<String> {
+    let ClusterOperation::Drain { node } = order else {
         return None;
     };
     let groups = status.nodes.iter().find(|row| row.id == node)?.groups;
@@ -151,8 +151,8 @@ pub fn given_again(status: &ClusterStatus, order: ClusterOrder) -> Option<String
 }
 
 /// Reassigns groups without their owner's cooperation, as in a failover.
-async fn move_now(
-    shared: &Shared,
+async fn move_without_handover(
+    shared: &NodeHandles,
     members: &Members,
     moves: Vec<(Group, NodeId, NodeId)>,
 ) -> Result<(), ApiError> {
@@ -174,41 +174,41 @@ async fn move_now(
 }
 
 /// Makes a drained node transfer the leadership, if it is the leader.
-async fn take_lead_from(shared: &Shared, members: &Members, drained: NodeId) {
+async fn transfer_leadership_from(shared: &NodeHandles, members: &Members, drained: NodeId) {
     let leads = || shared.table.published().status().leader_id == drained;
     if !leads() {
         return;
     }
     if drained == shared.table.published().me() {
-        return pass_lead_on(shared).await;
+        return transfer_own_leadership(shared).await;
     }
-    let order = HandOver {
+    let order = HandoverRequest {
         lead: true,
-        ..HandOver::default()
+        ..HandoverRequest::default()
     };
     members
         .peers()
-        .send(drained, Frame::Order(Notice::HandOver(order).encode()));
-    let until = Instant::now() + LEAD;
+        .send(drained, Frame::Order(HandoverMessage::HandOver(order).encode()));
+    let until = Instant::now() + LEADERSHIP_TRANSFER_TIMEOUT;
     while leads() && Instant::now() < until {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-async fn pass_lead_on(shared: &Shared) {
-    if let Some(leader) = membership::hand_over(shared).await {
+async fn transfer_own_leadership(shared: &NodeHandles) {
+    if let Some(leader) = membership::transfer_leadership(shared).await {
         tracing::info!(target: LOG_TARGET, leader = leader.get(), "transferred the leadership");
     }
 }
 
 /// Hands over all groups of this node, for example before it stops, if another node can take them.
-pub async fn leave(shared: &Shared, members: &Members) {
+pub async fn hand_over_all_groups(shared: &NodeHandles, members: &Members) {
     if !members.could_take_over() {
         return;
     }
     let published = shared.table.published();
-    let until = Instant::now() + OTHERS_HEARD + FINISH + LEAVE;
-    sleep(OTHERS_HEARD).await;
+    let until = Instant::now() + STOP_NOTICE_DELAY + FINISH_TIMEOUT + TRANSFER_TIMEOUT;
+    sleep(STOP_NOTICE_DELAY).await;
     // Repeat, because other stopping nodes may hand their groups to this one, and an unresponsive successor
     // may recover.
     while published.own_groups().next().is_some() && members.could_take_over() && Instant::now() < until {
@@ -217,33 +217,33 @@ pub async fn leave(shared: &Shared, members: &Members) {
             shares(shared).drain(published.me(), &successors(shared, members)),
         )
         .await;
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
-    sleep(LAST_RELAYS).await;
+    sleep(RELAY_FLUSH_DELAY).await;
 }
 
 /// Hands over this node's groups while it is unfit to serve and the leader runs the previous release, which
 /// does not detect that state. Spawn it as a task.
-pub async fn leave_while_unfit(shared: Arc<Shared>) {
+pub async fn hand_over_while_unfit(shared: Arc<NodeHandles>) {
     let Some(members) = &shared.members else { return };
     let published = shared.table.published();
     loop {
-        sleep(AGAIN).await;
+        sleep(RETRY_INTERVAL).await;
         if members.is_unfit(published.me())
             && members
                 .agreements()
                 .is_before_fitness(published.status().leader_id)
         {
-            leave(&shared, members).await;
+            hand_over_all_groups(&shared, members).await;
         }
     }
 }
 
 /// Hands over the groups in `wanted` that this node owns and that no other task is handing over. Returns when
 /// they have moved, or when the handover has failed.
-async fn hand_over(shared: &Shared, wanted: Wanted) {
+async fn hand_over(shared: &NodeHandles, wanted: PlannedOwners) {
     let Some(members) = &shared.members else { return };
-    let claims = Claims::new(shared, wanted.keys().copied());
+    let claims = ClaimedGroups::new(shared, wanted.keys().copied());
     if claims.groups.is_empty() {
         return;
     }
@@ -257,13 +257,13 @@ async fn hand_over(shared: &Shared, wanted: Wanted) {
         let now = clock::since_boot();
         let newly = handover.handle_look(now, is_here, is_under_way);
         claims.set_phases(handover.phases(now));
-        note_cut(shared, newly.iter().filter(|group| is_under_way(**group)).count());
+        count_interrupted_groups(shared, newly.iter().filter(|group| is_under_way(**group)).count());
         if handover.is_done() || handover.is_in_vain(now) {
             break;
         }
         // Move only the groups that became ready in an earlier poll. By now, the table has applied the
         // changes that were proposed for them before they started to leave.
-        if now.saturating_sub(proposed) >= AGAIN {
+        if now.saturating_sub(proposed) >= RETRY_INTERVAL {
             proposed = now;
             due = handover
                 .leaving()
@@ -274,14 +274,19 @@ async fn hand_over(shared: &Shared, wanted: Wanted) {
             break;
         }
         due = newly;
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     let kept = claims.groups.iter().filter(|group| is_here(**group)).count();
-    note_end(shared, claims.groups.len() - kept, kept);
+    report_handover_result(shared, claims.groups.len() - kept, kept);
 }
 
 /// Proposes a new owner for each of `groups`. Returns `false` if no node can take them.
-fn propose_moves(shared: &Shared, members: &Members, wanted: &Wanted, groups: Vec<Group>) -> bool {
+fn propose_moves(
+    shared: &NodeHandles,
+    members: &Members,
+    wanted: &PlannedOwners,
+    groups: Vec<Group>,
+) -> bool {
     let mut moves: BTreeMap<NodeId, Vec<u32>> = BTreeMap::new();
     let able = successors(shared, members);
     // For groups whose planned owner has become unfit meanwhile.
@@ -306,7 +311,7 @@ fn propose_moves(shared: &Shared, members: &Members, wanted: &Wanted, groups: Ve
 }
 
 /// The other nodes that can take over groups now.
-fn successors(shared: &Shared, members: &Members) -> Vec<NodeId> {
+fn successors(shared: &NodeHandles, members: &Members) -> Vec<NodeId> {
     let me = shared.table.published().me();
     let alive = members.alive().into_iter();
     members.fit(
@@ -316,13 +321,13 @@ fn successors(shared: &Shared, members: &Members) -> Vec<NodeId> {
     )
 }
 
-fn note_cut(shared: &Shared, groups: usize) {
+fn count_interrupted_groups(shared: &NodeHandles, groups: usize) {
     for _ in 0..groups {
         shared.metrics.count(Counter::GroupsCut);
     }
 }
 
-fn note_end(shared: &Shared, gone: usize, kept: usize) {
+fn report_handover_result(shared: &NodeHandles, gone: usize, kept: usize) {
     for _ in 0..gone {
         shared.metrics.count(Counter::GroupsHandedOver);
     }
@@ -342,13 +347,13 @@ fn note_end(shared: &Shared, gone: usize, kept: usize) {
 
 /// The groups that one task is handing over. Dropping it releases the claims, whether or not the groups have
 /// moved.
-struct Claims<'a> {
-    shared: &'a Shared,
+struct ClaimedGroups<'a> {
+    shared: &'a NodeHandles,
     groups: Vec<Group>,
 }
 
-impl<'a> Claims<'a> {
-    fn new(shared: &'a Shared, groups: impl Iterator<Item = Group>) -> Self {
+impl<'a> ClaimedGroups<'a> {
+    fn new(shared: &'a NodeHandles, groups: impl Iterator<Item = Group>) -> Self {
         let published = shared.table.published();
         let is_here = |group: &Group| published.owner(*group) == published.me();
         let groups = groups.filter(|group| is_here(group) && shared.engine.gate.departures.claim(*group));
@@ -365,7 +370,7 @@ impl<'a> Claims<'a> {
     }
 }
 
-impl Drop for Claims<'_> {
+impl Drop for ClaimedGroups<'_> {
     fn drop(&mut self) {
         for group in &self.groups {
             self.shared.engine.gate.departures.release(*group);

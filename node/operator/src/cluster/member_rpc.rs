@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
-use holdfast_management::api::{ApiError, Backend, ClusterOrder, Condition, ErrorCode, WorstLine};
+use holdfast_management::api::{ApiError, Backend, ClusterOperation, Condition, ErrorCode, WorstLine};
 use holdfast_runtime::members::topics::{Listener, Topic};
 use holdfast_runtime::peers::Frame;
 use holdfast_telemetry::logging::Escaped;
@@ -28,10 +28,10 @@ use crate::queries::{conditions, quality, why};
 
 const LOG_TARGET: &str = "holdfast::operator::members";
 
-const PROBLEMS: u8 = 1;
-const QUESTION: u8 = 2;
-const ANSWER_PIECE: u8 = 3;
-const ANSWER_END: u8 = 4;
+const KIND_PROBLEMS: u8 = 1;
+const KIND_REQUEST: u8 = 2;
+const KIND_REPLY_CHUNK: u8 = 3;
+const KIND_REPLY_END: u8 = 4;
 
 /// How often a member reports its problems, and how long a report stays valid.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
@@ -39,11 +39,11 @@ const REPORT_LIFETIME: Duration = Duration::from_secs(12);
 /// The maximum number of problems in one report, so that it fits into a frame.
 const REPORTED_MAX: usize = 64;
 /// The size of one chunk of a reply, and the maximum number of queued chunks.
-const PIECE_BYTES: usize = 60_000;
-const PIECES_MAX: usize = 64;
+const CHUNK_BYTES: usize = 60_000;
+const QUEUED_CHUNKS_MAX: usize = 64;
 /// The maximum number of concurrent requests from other members. Further ones are dropped and counted in
 /// `orders_dropped_total`.
-const ANSWERING_MAX: usize = 16;
+const CONCURRENT_REQUESTS_MAX: usize = 16;
 /// How long a member may take to answer a query, and to carry out a command.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(20);
@@ -53,7 +53,7 @@ const SHUTDOWN_DELAY: Duration = Duration::from_millis(300);
 /// A request to this node or to another member. `operator` is the account name, which the member logs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Question {
+pub enum MemberRequest {
     Status {
         counters: bool,
     },
@@ -75,25 +75,25 @@ pub enum Question {
 
 /// Sends management requests to any member, including this node, and handles those from other members.
 #[derive(Debug)]
-pub struct AllMembers {
+pub struct MemberRpc {
     pub(crate) backend: Arc<NodeBackend>,
     runtime: Handle,
     answering: Arc<Semaphore>,
     /// This node's requests that are waiting for reply chunks, by request ID.
-    open: Mutex<HashMap<u64, mpsc::Sender<Piece>>>,
+    open: Mutex<HashMap<u64, mpsc::Sender<ReplyChunk>>>,
     reports: Mutex<BTreeMap<NodeId, (Instant, Vec<Condition>)>>,
 }
 
 /// One chunk of a reply: whether it is the last one, and its bytes.
-type Piece = (bool, Vec<u8>);
+type ReplyChunk = (bool, Vec<u8>);
 
-impl AllMembers {
+impl MemberRpc {
     /// Starts handling requests from the other members. Must be called inside a tokio runtime.
     pub fn start(backend: NodeBackend) -> Arc<Self> {
         let all = Arc::new(Self {
             backend: Arc::new(backend),
             runtime: Handle::current(),
-            answering: Arc::new(Semaphore::new(ANSWERING_MAX)),
+            answering: Arc::new(Semaphore::new(CONCURRENT_REQUESTS_MAX)),
             open: Mutex::default(),
             reports: Mutex::default(),
         });
@@ -108,14 +108,14 @@ impl AllMembers {
     pub async fn keep_reporting(self: Arc<Self>) {
         let NodeBackend { shared, process, .. } = &*self.backend;
         loop {
-            let (_, mut own) = conditions::of_node(shared, process);
+            let (_, mut own) = conditions::node_conditions(shared, process);
             if let Some(members) = &shared.members {
                 own.retain(|it| it.node != 0);
                 own.truncate(REPORTED_MAX);
                 members
                     .peers()
-                    .order_all(&message(PROBLEMS, 0, json!(own).to_string().as_bytes()));
-                let _ = self.backend.cluster(ClusterOrder::Show).await;
+                    .order_all(&message(KIND_PROBLEMS, 0, json!(own).to_string().as_bytes()));
+                let _ = self.backend.cluster(ClusterOperation::Show).await;
             }
             sleep(REPORT_INTERVAL).await;
         }
@@ -135,16 +135,16 @@ impl AllMembers {
     pub async fn ask<T: DeserializeOwned>(
         &self,
         node: Option<NodeId>,
-        question: Question,
+        question: MemberRequest,
     ) -> Result<T, ApiError> {
         let answer = match node.filter(|node| *node != self.backend.shared.config.load().node.id) {
             // Run it on the node's own runtime, so that it completes even if the client disconnects.
             None => self
                 .runtime
-                .spawn(answer(self.backend.clone(), question))
+                .spawn(handle_request(self.backend.clone(), question))
                 .await
                 .map_err(internal)??,
-            Some(node) => self.ask_other(node, &question).await?,
+            Some(node) => self.request_remote(node, &question).await?,
         };
         serde_json::from_value(answer).map_err(internal)
     }
@@ -152,7 +152,7 @@ impl AllMembers {
     /// The lines of a LAC with the highest loss, and then the highest latency.
     pub async fn worst_lines(self: &Arc<Self>, lac: &str) -> Result<Vec<WorstLine>, ApiError> {
         let NodeBackend { shared, process, .. } = &*self.backend;
-        let question = Question::WorstLines { lac: lac.to_owned() };
+        let question = MemberRequest::WorstLines { lac: lac.to_owned() };
         let mut others = JoinSet::new();
         for node in shared
             .members
@@ -167,7 +167,7 @@ impl AllMembers {
         Ok(quality::worst(shared, &process.quality, named).await)
     }
 
-    async fn ask_other(&self, node: NodeId, question: &Question) -> Result<Value, ApiError> {
+    async fn request_remote(&self, node: NodeId, question: &MemberRequest) -> Result<Value, ApiError> {
         let shared = &self.backend.shared;
         let members = shared
             .members
@@ -175,10 +175,10 @@ impl AllMembers {
             .filter(|_| shared.config.load().has_member(node));
         let members = members
             .ok_or_else(|| ApiError::new(ErrorCode::NotFound, format!("node {node} is not a member")))?;
-        let (number, (sender, mut pieces)) = (rand::random(), mpsc::channel(PIECES_MAX));
+        let (number, (sender, mut pieces)) = (rand::random(), mpsc::channel(QUEUED_CHUNKS_MAX));
         lock(&self.open).retain(|_, sender| !sender.is_closed());
         lock(&self.open).insert(number, sender);
-        let order = message(QUESTION, number, json!(question).to_string().as_bytes());
+        let order = message(KIND_REQUEST, number, json!(question).to_string().as_bytes());
         let answer = async {
             members.peers().send(node, Frame::Order(order)).then_some(())?;
             let mut bytes = Vec::new();
@@ -191,12 +191,12 @@ impl AllMembers {
             }
         };
         let time = match question {
-            Question::Status { .. }
-            | Question::WorstLines { .. }
-            | Question::Finalization
-            | Question::SharedNetworks
-            | Question::ClearSharedNetwork(_) => QUERY_TIMEOUT,
-            Question::Reload { .. } | Question::Shutdown { .. } => COMMAND_TIMEOUT,
+            MemberRequest::Status { .. }
+            | MemberRequest::WorstLines { .. }
+            | MemberRequest::Finalization
+            | MemberRequest::SharedNetworks
+            | MemberRequest::ClearSharedNetwork(_) => QUERY_TIMEOUT,
+            MemberRequest::Reload { .. } | MemberRequest::Shutdown { .. } => COMMAND_TIMEOUT,
         };
         timeout(time, answer).await.ok().flatten().unwrap_or_else(|| {
             let text =
@@ -206,21 +206,21 @@ impl AllMembers {
     }
 
     /// Spawns the handler for another member's request. Returns `None` if too many requests are in progress.
-    fn take_question(&self, from: NodeId, number: u64, question: &[u8]) -> Option<()> {
+    fn spawn_request_handler(&self, from: NodeId, number: u64, question: &[u8]) -> Option<()> {
         let (turn, backend) = (
             self.answering.clone().try_acquire_owned().ok()?,
             self.backend.clone(),
         );
         let question = serde_json::from_slice(question).map_err(internal);
         self.runtime.spawn(async move {
-            if let Ok(Question::Reload { operator } | Question::Shutdown { operator, .. }) = &question {
+            if let Ok(MemberRequest::Reload { operator } | MemberRequest::Shutdown { operator, .. }) = &question {
                 let operator = Escaped(operator.as_bytes());
                 tracing::info!(target: LOG_TARGET, %operator, through = from.get(), "an operator sent a command through another member");
             }
-            let answer = json!(async { answer(backend.clone(), question?).await }.await).to_string();
-            let mut pieces = answer.as_bytes().chunks(PIECE_BYTES).peekable();
+            let answer = json!(async { handle_request(backend.clone(), question?).await }.await).to_string();
+            let mut pieces = answer.as_bytes().chunks(CHUNK_BYTES).peekable();
             while let Some((piece, members)) = pieces.next().zip(backend.shared.members.as_ref()) {
-                let kind = if pieces.peek().is_some() { ANSWER_PIECE } else { ANSWER_END };
+                let kind = if pieces.peek().is_some() { KIND_REPLY_CHUNK } else { KIND_REPLY_END };
                 members.peers().send(from, Frame::Order(message(kind, number, piece)));
             }
             drop(turn);
@@ -229,49 +229,49 @@ impl AllMembers {
     }
 }
 
-impl Listener for AllMembers {
+impl Listener for MemberRpc {
     fn on_message(&self, from: NodeId, message: &[u8]) {
         let Some(([kind, number @ ..], body)) = message.split_first_chunk::<9>() else {
             return;
         };
         let number = u64::from_be_bytes(*number);
         match *kind {
-            PROBLEMS => {
+            KIND_PROBLEMS => {
                 let problems = serde_json::from_slice(body).unwrap_or_default();
                 lock(&self.reports).insert(from, (Instant::now(), problems));
             }
-            QUESTION if self.take_question(from, number, body).is_none() => {
+            KIND_REQUEST if self.spawn_request_handler(from, number, body).is_none() => {
                 self.backend.shared.metrics.count(Counter::OrdersDropped);
             }
-            ANSWER_PIECE | ANSWER_END => {
+            KIND_REPLY_CHUNK | KIND_REPLY_END => {
                 // The client may have stopped waiting.
                 let waiting = lock(&self.open).get(&number).cloned();
-                let _ = waiting.map(|waiting| waiting.try_send((*kind == ANSWER_END, body.to_vec())));
+                let _ = waiting.map(|waiting| waiting.try_send((*kind == KIND_REPLY_END, body.to_vec())));
             }
             _ => {}
         }
     }
 }
 
-async fn answer(backend: Arc<NodeBackend>, question: Question) -> Result<Value, ApiError> {
+async fn handle_request(backend: Arc<NodeBackend>, question: MemberRequest) -> Result<Value, ApiError> {
     match question {
-        Question::Status { counters } => Ok(json!(backend.status(counters).await?)),
-        Question::WorstLines { lac } => Ok(json!(
-            why::blocking(move || quality::worst_here(&backend.shared, &lac)).await?
+        MemberRequest::Status { counters } => Ok(json!(backend.status(counters).await?)),
+        MemberRequest::WorstLines { lac } => Ok(json!(
+            why::blocking(move || quality::worst_local_lines(&backend.shared, &lac)).await?
         )),
-        Question::Finalization => Ok(json!(backend.process.finalization.report(&backend.shared).await)),
-        Question::SharedNetworks => Ok(json!(netmasks::withheld(&backend.shared))),
-        Question::ClearSharedNetwork(network) => {
+        MemberRequest::Finalization => Ok(json!(backend.process.finalization.report(&backend.shared).await)),
+        MemberRequest::SharedNetworks => Ok(json!(netmasks::withheld(&backend.shared))),
+        MemberRequest::ClearSharedNetwork(network) => {
             netmasks::clear_here(&backend, network);
             Ok(Value::Null)
         }
-        Question::Reload { .. } => Ok(json!(backend.reload().await?)),
-        Question::Shutdown {
+        MemberRequest::Reload { .. } => Ok(json!(backend.reload().await?)),
+        MemberRequest::Shutdown {
             disconnect, in_turn, ..
         } => {
             if in_turn && backend.shared.members.is_some() {
                 let node = backend.shared.config.load().node.id;
-                backend.cluster(ClusterOrder::TakeTurn { node }).await?;
+                backend.cluster(ClusterOperation::TakeTurn { node }).await?;
             }
             tokio::spawn(async move {
                 sleep(SHUTDOWN_DELAY).await;

@@ -9,8 +9,8 @@ use std::time::Duration;
 use holdfast_cluster::replica::{self, MemberChange, MembersError};
 use holdfast_cluster::ways::Extent;
 use holdfast_cluster::{NodeId, Replica};
-use holdfast_control::actors::context::Shared;
-use holdfast_management::api::{ApiError, ClusterOrder, ErrorCode};
+use holdfast_control::actors::context::NodeHandles;
+use holdfast_management::api::{ApiError, ClusterOperation, ErrorCode};
 use holdfast_runtime::members::Members;
 use holdfast_runtime::members::leader_commands::Outcome;
 use holdfast_runtime::members::placement::check_removal;
@@ -22,21 +22,21 @@ use super::commands::move_groups;
 const LOG_TARGET: &str = "holdfast::operator::membership";
 
 /// The time limit for one membership change, even if the client would wait longer.
-const PATIENCE: Duration = Duration::from_secs(20);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// How long to wait for a new member to confirm that it reaches the LACs and the core.
-const FIRST_LOOKS: Duration = Duration::from_secs(3);
+const REACHABILITY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How often to check whether a change has taken effect.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How long a node waits for another node to take over the leadership.
-const HANDOVER: Duration = Duration::from_secs(1);
+const LEADERSHIP_TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Adds a member, first as a learner and then as a voter. Makes no more changes after `given_up`, the
 /// client's deadline.
 pub async fn add(
-    shared: &Shared,
+    shared: &NodeHandles,
     members: &Members,
     node: NodeId,
     given_up: Instant,
@@ -47,9 +47,9 @@ pub async fn add(
             format!("node {node} is already a member"),
         ));
     }
-    must_be_there(shared, members, node)?;
-    must_know_the_table(shared, members, node).await?;
-    let until = given_up.min(Instant::now() + PATIENCE);
+    check_can_join(shared, members, node)?;
+    check_table_version(shared, members, node).await?;
+    let until = given_up.min(Instant::now() + CHANGE_TIMEOUT);
     change(shared, members, MemberChange::Learner(node), until, |group| {
         group.contains(node)
     })
@@ -62,7 +62,7 @@ pub async fn add(
             );
             return Err(ApiError::new(ErrorCode::Unavailable, text));
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     change(shared, members, MemberChange::Voter(node), until, |group| {
         group.voters.contains(&node)
@@ -71,11 +71,11 @@ pub async fn add(
     // Wait until the node can own groups, so that a rebalance can follow immediately. If it stays
     // unresponsive or has no routes, `cluster status` shows that.
     while !members.is_alive(node) && Instant::now() < until {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
-    let until = until.min(Instant::now() + FIRST_LOOKS);
+    let until = until.min(Instant::now() + REACHABILITY_TIMEOUT);
     while members.ways(node).surely() != Extent::Whole && Instant::now() < until {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
@@ -83,7 +83,7 @@ pub async fn add(
 /// Moves a member's groups away, then removes it. To remove this node, it transfers the leadership instead,
 /// so that the new leader can do it. `given_up` is the client's deadline, as in [`add`].
 pub async fn remove(
-    shared: &Shared,
+    shared: &NodeHandles,
     members: &Members,
     node: NodeId,
     given_up: Instant,
@@ -93,10 +93,10 @@ pub async fn remove(
         let text = format!("node {node} is not a member");
         return Err(ApiError::new(ErrorCode::NotFound, text));
     }
-    must_leave_a_quorum(members, &group, node)?;
-    let moved = move_groups(shared, members, ClusterOrder::Remove { node }).await?;
+    check_quorum_remains(members, &group, node)?;
+    let moved = move_groups(shared, members, ClusterOperation::Remove { node }).await?;
     if node == shared.config.load().node.id {
-        return match hand_over(shared).await {
+        return match transfer_leadership(shared).await {
             Some(_) => Ok(Outcome::HandedOver { groups_moved: moved }),
             None => Err(ApiError::new(
                 ErrorCode::NotAllowed,
@@ -105,7 +105,7 @@ pub async fn remove(
             )),
         };
     }
-    let until = given_up.min(Instant::now() + PATIENCE);
+    let until = given_up.min(Instant::now() + CHANGE_TIMEOUT);
     change(shared, members, MemberChange::Remove(node), until, |group| {
         !group.contains(node)
     })
@@ -115,12 +115,12 @@ pub async fn remove(
 
 /// If this node is the leader, transfers the leadership to the voter with the most complete log. Returns the
 /// new leader if the transfer succeeded.
-pub async fn hand_over(shared: &Shared) -> Option<NodeId> {
+pub async fn transfer_leadership(shared: &NodeHandles) -> Option<NodeId> {
     let (table, members) = (&shared.table, shared.members.as_ref());
     let avoid = members
         .map(|members| members.unwilling_leaders())
         .unwrap_or_default();
-    let until = Instant::now() + HANDOVER;
+    let until = Instant::now() + LEADERSHIP_TRANSFER_TIMEOUT;
     if !table.published().leads() {
         return None;
     }
@@ -139,19 +139,19 @@ pub async fn hand_over(shared: &Shared) -> Option<NodeId> {
             tracing::info!(target: LOG_TARGET, "cannot transfer the leadership: no other voter is available");
             return None;
         }
-        let attempt = Instant::now() + HANDOVER / 4;
+        let attempt = Instant::now() + LEADERSHIP_TRANSFER_TIMEOUT / 4;
         while table.published().leads() && Instant::now() < attempt {
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
     // This node is a follower now, but may not have learned the new leader's ID yet.
     while table.published().status().leader_id == NodeId::NONE && Instant::now() < until {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     Some(table.published().status().leader_id).filter(|leader| *leader != NodeId::NONE)
 }
 
-fn must_be_there(shared: &Shared, members: &Members, node: NodeId) -> Result<(), ApiError> {
+fn check_can_join(shared: &NodeHandles, members: &Members, node: NodeId) -> Result<(), ApiError> {
     let config = shared.config.load();
     if !config.has_member(node) {
         let text = format!(
@@ -173,7 +173,7 @@ fn must_be_there(shared: &Shared, members: &Members, node: NodeId) -> Result<(),
 
 /// Fails if the node does not support the table's version. That version never decreases, so the node would
 /// stop at the first log entry.
-async fn must_know_the_table(shared: &Shared, members: &Members, node: NodeId) -> Result<(), ApiError> {
+async fn check_table_version(shared: &NodeHandles, members: &Members, node: NodeId) -> Result<(), ApiError> {
     let peers = members.peers().status();
     let peer = peers.iter().find(|peer| peer.member.id == node);
     let knows = peer
@@ -194,7 +194,7 @@ async fn must_know_the_table(shared: &Shared, members: &Members, node: NodeId) -
 
 /// Fails unless more than half of the remaining voters are alive. Otherwise nothing could be committed after
 /// the removal.
-fn must_leave_a_quorum(members: &Members, group: &replica::Members, node: NodeId) -> Result<(), ApiError> {
+fn check_quorum_remains(members: &Members, group: &replica::Members, node: NodeId) -> Result<(), ApiError> {
     let Err((alive, all)) = check_removal(&group.voters, node, |voter| members.is_alive(voter)) else {
         return Ok(());
     };
@@ -207,7 +207,7 @@ fn must_leave_a_quorum(members: &Members, group: &replica::Members, node: NodeId
 
 /// Proposes a membership change until `done` returns true. Retries while another change is in progress.
 async fn change(
-    shared: &Shared,
+    shared: &NodeHandles,
     members: &Members,
     change: MemberChange,
     until: Instant,
@@ -224,7 +224,7 @@ async fn change(
             .steer(move |replica| replica.propose_members(&[change]))
             .await;
         match proposed {
-            Some(Ok(()) | Err(MembersError::Busy | MembersError::Unchanged)) => sleep(LOOK).await,
+            Some(Ok(()) | Err(MembersError::Busy | MembersError::Unchanged)) => sleep(POLL_INTERVAL).await,
             Some(Err(error)) => return Err(ApiError::new(ErrorCode::Unavailable, error.to_string())),
             None => {
                 let text = "the session table is not responding; try again";

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
-use holdfast_control::actors::context::Shared;
+use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
-use holdfast_management::api::{ApiError, ClusterOrder, ErrorCode};
+use holdfast_management::api::{ApiError, ClusterOperation, ErrorCode};
 use holdfast_runtime::members::Members;
 use holdfast_runtime::members::reclaim::{Reclaim, ShareAmong};
 use tokio::time::{Instant, sleep};
@@ -21,30 +21,33 @@ const LOG_TARGET: &str = "holdfast::operator::turns";
 
 /// How long to wait for the leader. A leader that does not reply in time runs an older release, or is losing
 /// the leadership.
-const ANSWER: Duration = Duration::from_secs(5);
+const LEADER_REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// With `[cluster] automatic`, a node that returns after an unplanned stop waits this long before it takes
 /// its share, so that a flapping node causes no disruption.
-const STEADY: Duration = Duration::from_secs(60);
+const STABILITY_DELAY: Duration = Duration::from_secs(60);
 /// Marker file in the data directory: the node takes its share right after it starts, because its stop was
 /// planned or it is new.
-const MARK: &str = "stopped-in-turn";
+const TAKE_SHARE_MARKER: &str = "stopped-in-turn";
 /// Marker file: the node was drained when it stopped, and stays drained.
-const EMPTY: &str = "stopped-empty";
-/// Marker file: the node takes its share after [`STEADY`]. It has no groups yet, but was not drained.
-const WAITS: &str = "waits-for-share";
+const DRAINED_MARKER: &str = "stopped-empty";
+/// Marker file: the node takes its share after [`STABILITY_DELAY`]. It has no groups yet, but was not drained.
+const WAITING_MARKER: &str = "waits-for-share";
 
 /// Acquires the restart lock for this node. The error explains what the node must wait for.
-pub async fn take(shared: &Shared, members: &Members) -> Result<(), ApiError> {
+pub async fn acquire_lock(shared: &NodeHandles, members: &Members) -> Result<(), ApiError> {
     let me = shared.config.load().node.id;
     let not_yet = |text: String| ApiError::new(ErrorCode::NotYet, text);
     if members.is_removed(me) {
         return Ok(());
     }
-    leave_mark(shared, members);
+    write_marker_file(shared, members);
     if shared.table.published().frozen().is_some() {
-        return members.freeze().take_turn(clock::since_boot()).map_err(not_yet);
+        return members
+            .freeze_state()
+            .request_restart(clock::since_boot())
+            .map_err(not_yet);
     }
-    let leader = match leader_commands::leader(shared).await {
+    let leader = match leader_commands::wait_for_leader(shared).await {
         Ok(leader) => leader,
         // An isolated node no longer forwards, so it can stop at any time.
         Err(_) if members.is_isolated() => return Ok(()),
@@ -53,55 +56,63 @@ pub async fn take(shared: &Shared, members: &Members) -> Result<(), ApiError> {
             return Err(not_yet(text.into()));
         }
     };
-    let order = ClusterOrder::TakeTurn { node: me };
+    let order = ClusterOperation::TakeTurn { node: me };
     let judged = match leader == me {
         true => None,
-        false => Some(leader_commands::ask(members, leader, order, Instant::now() + ANSWER).await),
+        false => Some(
+            leader_commands::forward_to_leader(members, leader, order, Instant::now() + LEADER_REPLY_TIMEOUT)
+                .await,
+        ),
     };
     match judged {
         Some(Ok(_)) => {}
         Some(Err(error)) if error.code == ErrorCode::NotYet => return Err(error),
         // This node is the leader, or the leader did not reply. Decide from the local view.
-        None | Some(Err(_)) => judge(shared, members, me)?,
+        None | Some(Err(_)) => grant_lock(shared, members, me)?,
     }
     Ok(())
 }
 
 /// Acquires or renews the restart lock for a link reset. Unlike a restart, a link reset can always wait, so
 /// only the leader may grant it.
-pub(crate) async fn ask_leader(shared: &Shared, members: &Members) -> Result<(), ApiError> {
+pub(crate) async fn acquire_lock_from_leader(
+    shared: &NodeHandles,
+    members: &Members,
+) -> Result<(), ApiError> {
     let node = shared.config.load().node.id;
     let no_leader = |_| ApiError::new(ErrorCode::NotYet, "the cluster has no leader");
-    let leader = leader_commands::leader(shared).await.map_err(no_leader)?;
+    let leader = leader_commands::wait_for_leader(shared)
+        .await
+        .map_err(no_leader)?;
     if leader == node {
-        return judge(shared, members, node);
+        return grant_lock(shared, members, node);
     }
-    let order = ClusterOrder::TakeTurn { node };
-    leader_commands::ask(members, leader, order, Instant::now() + ANSWER)
+    let order = ClusterOperation::TakeTurn { node };
+    leader_commands::forward_to_leader(members, leader, order, Instant::now() + LEADER_REPLY_TIMEOUT)
         .await
         .map(drop)
 }
 
 /// Writes the marker file that makes this node take its share back after the restart, or stay drained. This
 /// happens before the lock is granted, because a host shutdown does not wait indefinitely.
-fn leave_mark(shared: &Shared, members: &Members) {
+fn write_marker_file(shared: &NodeHandles, members: &Members) {
     let config = shared.config.load();
     let folder = &config.node.data_dir;
     let is_empty =
         shared.table.published().own_groups().next().is_none() && !members.fitness().has_given_up_groups();
     // A witness is not marked as drained, because it may be a serving node after the restart.
-    if is_empty && !members.is_witness(config.node.id) && !folder.join(WAITS).exists() {
+    if is_empty && !members.is_witness(config.node.id) && !folder.join(WAITING_MARKER).exists() {
         // If this fails, an automatic member takes its share despite the drain.
-        let _ = fs::write(folder.join(EMPTY), "");
+        let _ = fs::write(folder.join(DRAINED_MARKER), "");
         return;
     }
-    let _ = fs::remove_file(folder.join(EMPTY));
+    let _ = fs::remove_file(folder.join(DRAINED_MARKER));
     expect_share(folder);
 }
 
 /// Writes the marker file that makes the node take its share of the tunnels right after its next start.
 pub fn expect_share(data_dir: &Path) {
-    if let Err(error) = fs::write(data_dir.join(MARK), "") {
+    if let Err(error) = fs::write(data_dir.join(TAKE_SHARE_MARKER), "") {
         tracing::warn!(
             target: LOG_TARGET,
             "cannot write the restart marker file, so this node may need \"holdfast cluster undrain\" after \
@@ -111,7 +122,7 @@ pub fn expect_share(data_dir: &Path) {
 }
 
 /// Grants the restart lock to `node`, or returns the reason to wait. This normally runs on the leader.
-pub fn judge(shared: &Shared, members: &Members, node: NodeId) -> Result<(), ApiError> {
+pub fn grant_lock(shared: &NodeHandles, members: &Members, node: NodeId) -> Result<(), ApiError> {
     let term = shared.table.published().status().term;
     let judged = members.take_turn(node, term, clock::since_boot());
     judged.map_err(|text| ApiError::new(ErrorCode::NotYet, text))
@@ -119,31 +130,31 @@ pub fn judge(shared: &Shared, members: &Members, node: NodeId) -> Result<(), Api
 
 /// Takes this node's share of the groups after a planned restart. An automatic member also does so after an
 /// unplanned one. Spawn it as a task.
-pub async fn come_back(shared: Arc<Shared>) {
+pub async fn take_share_after_restart(shared: Arc<NodeHandles>) {
     let Some(members) = &shared.members else { return };
     let config = shared.config.load_full();
     let folder = &config.node.data_dir;
-    let mark = folder.join(MARK);
-    if fs::remove_file(folder.join(EMPTY)).is_ok() && !mark.exists() {
+    let mark = folder.join(TAKE_SHARE_MARKER);
+    if fs::remove_file(folder.join(DRAINED_MARKER)).is_ok() && !mark.exists() {
         return;
     }
     if !mark.exists() {
         if !config.is_automatic() {
             return;
         }
-        let _ = fs::write(folder.join(WAITS), "");
-        sleep(STEADY).await;
+        let _ = fs::write(folder.join(WAITING_MARKER), "");
+        sleep(STABILITY_DELAY).await;
     }
     take_share_as(&shared, members, shared.table.published().incarnation() == 1).await;
 }
 
 /// Retries until this node has its share of the groups. Without `[cluster] automatic`, gives up after a
 /// timeout.
-pub async fn take_share(shared: &Shared, members: &Members) {
+pub async fn take_share(shared: &NodeHandles, members: &Members) {
     take_share_as(shared, members, false).await;
 }
 
-async fn take_share_as(shared: &Shared, members: &Members, is_new: bool) {
+async fn take_share_as(shared: &NodeHandles, members: &Members, is_new: bool) {
     let config = shared.config.load_full();
     let (node, folder) = (config.node.id, &config.node.data_dir);
     let among = match is_new {
@@ -168,7 +179,7 @@ async fn take_share_as(shared: &Shared, members: &Members, is_new: bool) {
             }
         }
     }
-    for done in [MARK, WAITS] {
+    for done in [TAKE_SHARE_MARKER, WAITING_MARKER] {
         let _ = fs::remove_file(folder.join(done));
     }
 }

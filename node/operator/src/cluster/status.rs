@@ -8,12 +8,12 @@ use holdfast_cluster::limits::COMMAND_VERSION;
 use holdfast_cluster::table::Table;
 use holdfast_cluster::{NodeId, replica};
 use holdfast_config::{Config, MemberConfig};
-use holdfast_control::actors::context::Shared;
+use holdfast_control::actors::context::NodeHandles;
 use holdfast_management::api::{
     ApiError, ClusterStatus, Condition, ConditionCode as Code, NodeStatus, RevokedCertificate,
 };
 use holdfast_monitoring::watchers::fitness;
-use holdfast_monitoring::watchers::readiness::Hindrance;
+use holdfast_monitoring::watchers::readiness::ServiceProblem;
 use holdfast_monitoring::watchers::removed_members::removed_text;
 use holdfast_protocol::Group;
 use holdfast_runtime::members::Members;
@@ -21,19 +21,29 @@ use holdfast_runtime::peers::revocation::Revocation;
 use holdfast_runtime::peers::{PeerStatus, credentials};
 
 use super::frozen;
-use crate::backend::Process;
+use crate::backend::ProcessState;
 use crate::queries::conditions::{self, Scope};
 
 /// State of a member that answers.
 const ALIVE: &str = "alive";
 
 /// Builds the cluster status report.
-pub async fn show(shared: &Shared, members: &Members, process: &Process) -> Result<ClusterStatus, ApiError> {
+pub async fn show(
+    shared: &NodeHandles,
+    members: &Members,
+    process: &ProcessState,
+) -> Result<ClusterStatus, ApiError> {
     let common = &shared.common;
-    let asked = common.table.ask_soon(|table| (table.version(), owned(table)));
+    let asked = common
+        .table
+        .ask_soon(|table| (table.version(), counts_by_owner(table)));
     let answer = frozen::unless_hung(process, asked).await.flatten();
-    let (table_version, owned) =
-        answer.unwrap_or_else(|| (common.table.published().version(), frozen::owned(common)));
+    let (table_version, owned) = answer.unwrap_or_else(|| {
+        (
+            common.table.published().version(),
+            frozen::counts_by_owner(common),
+        )
+    });
     let config = common.config.load();
     let table = common.table.published().status();
     let group = members.group();
@@ -43,7 +53,7 @@ pub async fn show(shared: &Shared, members: &Members, process: &Process) -> Resu
         .iter()
         .map(|member| NodeStatus {
             address: member.address.to_string(),
-            ..configured(&config, members, member, &peers)
+            ..member_status(&config, members, member, &peers)
         })
         .collect();
     nodes.extend(unconfigured(&config, &group).map(|id| NodeStatus {
@@ -72,15 +82,15 @@ pub async fn show(shared: &Shared, members: &Members, process: &Process) -> Resu
         .into();
         node.applied = applied.get(&node.id).copied();
         node.behind = node.applied.map(|applied| furthest.saturating_sub(applied));
-        node.membership = place(&group, node.id).into();
+        node.membership = membership_name(&group, node.id).into();
         let ways = members.ways(node.id);
         node.no_way_to_lacs = !ways.lacs.is_sure();
         node.no_way_to_core = !ways.core.is_sure();
     }
-    let mut conditions = frozen::mark(common, &mut nodes);
-    conditions.extend(of_members(&config, members, &group, table_version, &nodes));
+    let mut conditions = frozen::mark_frozen_members(common, &mut nodes);
+    conditions.extend(member_conditions(&config, members, &group, table_version, &nodes));
     conditions.extend(nodes.iter().flat_map(|node| fitness::conditions(common, node.id)));
-    conditions.extend(of_this_node(shared, members, process));
+    conditions.extend(local_conditions(shared, members, process));
     let warnings = conditions.iter().map(|it| it.text.clone()).collect();
     conditions.extend(nodes.iter().flat_map(|node| {
         let texts = node.disagreements.iter();
@@ -115,7 +125,12 @@ pub async fn show(shared: &Shared, members: &Members, process: &Process) -> Resu
 }
 
 /// Builds a member's status from the configuration and the peer connections.
-fn configured(config: &Config, members: &Members, member: &MemberConfig, peers: &[PeerStatus]) -> NodeStatus {
+fn member_status(
+    config: &Config,
+    members: &Members,
+    member: &MemberConfig,
+    peers: &[PeerStatus],
+) -> NodeStatus {
     let is_self = member.id == config.node.id;
     let peer = peers.iter().find(|peer| peer.member.id == member.id);
     let hello = peer.and_then(|peer| peer.hello.as_ref());
@@ -158,7 +173,7 @@ fn revoked(revocation: &Revocation) -> RevokedCertificate {
 }
 
 /// Returns a warning if this node's own certificate has been revoked.
-fn own_revoked(members: &Members, node: NodeId) -> Option<String> {
+fn own_revocation_warning(members: &Members, node: NodeId) -> Option<String> {
     let own = members.peers().own_certificate();
     let revoked = members.peers().revoked();
     revoked
@@ -177,7 +192,7 @@ fn unconfigured(config: &Config, group: &replica::Members) -> impl Iterator<Item
     group.all().into_iter().filter(|node| !config.has_member(*node))
 }
 
-fn place(group: &replica::Members, node: NodeId) -> &'static str {
+fn membership_name(group: &replica::Members, node: NodeId) -> &'static str {
     match () {
         () if group.voters.contains(&node) || group.outgoing.contains(&node) => "voter",
         () if group.learners.contains(&node) => "learner",
@@ -186,7 +201,7 @@ fn place(group: &replica::Members, node: NodeId) -> &'static str {
 }
 
 /// Returns the warnings about the members and their membership.
-fn of_members(
+fn member_conditions(
     config: &Config,
     members: &Members,
     group: &replica::Members,
@@ -206,18 +221,18 @@ fn of_members(
                 .filter_map(|node| Some(code.about(node.id, text(node)?))),
         )
     };
-    warnings(config, group)
-        .chain(held_back(table_version, nodes).map(|text| Code::TableVersionHeld.with(text)))
-        .chain(each(Code::MemberNoRoute, &without_way))
-        .chain(silent(nodes, members.is_lonely() || is_frozen))
+    membership_mismatches(config, group)
+        .chain(table_version_warning(table_version, nodes).map(|text| Code::TableVersionHeld.with(text)))
+        .chain(each(Code::MemberNoRoute, &no_route_warning))
+        .chain(unresponsive_warnings(nodes, members.is_lonely() || is_frozen))
         .chain(each(Code::MemberDiskFull, &|node| {
-            members.is_full(node.id).then(|| full(node))
+            members.is_full(node.id).then(|| disk_full_warning(node))
         }))
         .chain(each(Code::MemberUnhealthy, &|node| {
-            health_warnings::of_node(node, members.health(node.id))
+            health_warnings::stall_warning(node, members.health(node.id))
         }))
         .chain(
-            health_warnings::of_timers(&members.timing(), table_version)
+            health_warnings::failure_timeout_warning(&members.timing(), table_version)
                 .map(|text| Code::FailureTimeout.with(text)),
         )
         .chain(members.way_warnings())
@@ -225,10 +240,13 @@ fn of_members(
 }
 
 /// Returns the warnings about this node's own certificate.
-pub(crate) fn of_certificate(config: &Config, members: &Members) -> impl Iterator<Item = Condition> + use<> {
+pub(crate) fn certificate_conditions(
+    config: &Config,
+    members: &Members,
+) -> impl Iterator<Item = Condition> + use<> {
     let (node, cluster) = (config.node.id, config.cluster.as_ref());
-    let ending = cluster.and_then(|cluster| credentials::ends_soon(cluster, node));
-    let revoked = own_revoked(members, node).filter(|_| !members.is_removed(node));
+    let ending = cluster.and_then(|cluster| credentials::expiry_warning(cluster, node));
+    let revoked = own_revocation_warning(members, node).filter(|_| !members.is_removed(node));
     let ending = ending.map(|text| Code::CertificateExpires.with(text));
     ending
         .into_iter()
@@ -236,7 +254,7 @@ pub(crate) fn of_certificate(config: &Config, members: &Members) -> impl Iterato
 }
 
 /// Returns the warnings about differences between the Raft membership and the configuration.
-fn warnings(config: &Config, group: &replica::Members) -> impl Iterator<Item = Condition> {
+fn membership_mismatches(config: &Config, group: &replica::Members) -> impl Iterator<Item = Condition> {
     let is_automatic = config.is_automatic();
     let missing = config
         .members
@@ -281,7 +299,7 @@ fn warnings(config: &Config, group: &replica::Members) -> impl Iterator<Item = C
 
 /// If only some members support a newer table version, returns a warning that lists the others. During an
 /// upgrade, this shows which nodes remain.
-fn held_back(version: u32, nodes: &[NodeStatus]) -> Option<String> {
+fn table_version_warning(version: u32, nodes: &[NodeStatus]) -> Option<String> {
     let of_group = || nodes.iter().filter(|node| node.membership != "none");
     let newest = of_group().map(|node| node.newest_table_version).max()?;
     let lack: Vec<String> = of_group()
@@ -309,18 +327,18 @@ fn rows_of_next_version(table: &Table) -> u64 {
 }
 
 /// Returns this node's own problems, except those that are already reported for every member.
-fn of_this_node(shared: &Shared, members: &Members, process: &Process) -> Vec<Condition> {
+fn local_conditions(shared: &NodeHandles, members: &Members, process: &ProcessState) -> Vec<Condition> {
     let config = shared.config.load();
     let node = config.node.id;
     let hindrances = process.hindrances(shared).into_iter();
     let others = hindrances.filter(|one| {
         !matches!(
             one,
-            Hindrance::NoWayToLacs
-                | Hindrance::NoWayToCore
-                | Hindrance::Stalling
-                | Hindrance::Hung
-                | Hindrance::Unfit(_)
+            ServiceProblem::NoWayToLacs
+                | ServiceProblem::NoWayToCore
+                | ServiceProblem::Stalling
+                | ServiceProblem::Hung
+                | ServiceProblem::Unfit(_)
         )
     });
     let removed = members
@@ -329,10 +347,10 @@ fn of_this_node(shared: &Shared, members: &Members, process: &Process) -> Vec<Co
     let all = removed
         .into_iter()
         .chain(holdfast_monitoring::watchers::ride_through::condition(shared))
-        .chain(of_certificate(&config, members))
+        .chain(certificate_conditions(&config, members))
         .chain(process.space.warning().map(|text| Code::DiskLow.with(text)))
         .chain(others.map(|one| one.condition()))
-        .chain(conditions::of_supervision(process));
+        .chain(conditions::supervision_conditions(process));
     all.map(|it| Condition {
         node: node.get(),
         ..it
@@ -341,7 +359,7 @@ fn of_this_node(shared: &Shared, members: &Members, process: &Process) -> Vec<Co
 }
 
 /// Returns the warning for a node that has no route to the LACs or to the core.
-fn without_way(node: &NodeStatus) -> Option<String> {
+fn no_route_warning(node: &NodeStatus) -> Option<String> {
     let (id, groups) = (node.id, node.groups);
     let (lost, cost, look) = match (node.no_way_to_lacs, node.no_way_to_core) {
         (false, false) => return None,
@@ -370,7 +388,7 @@ fn without_way(node: &NodeStatus) -> Option<String> {
 
 /// Returns a warning for each unresponsive member, with the number of further failures that the cluster
 /// tolerates. A node without a quorum (`is_lonely`) reports that problem instead.
-fn silent(nodes: &[NodeStatus], is_lonely: bool) -> Vec<Condition> {
+fn unresponsive_warnings(nodes: &[NodeStatus], is_lonely: bool) -> Vec<Condition> {
     let voters = || nodes.iter().filter(|node| node.membership == "voter");
     let alive = voters().filter(|node| node.state == ALIVE).count();
     let spare = alive.saturating_sub(voters().count() / 2 + 1);
@@ -394,7 +412,7 @@ fn silent(nodes: &[NodeStatus], is_lonely: bool) -> Vec<Condition> {
         .collect()
 }
 
-fn full(node: &NodeStatus) -> String {
+fn disk_full_warning(node: &NodeStatus) -> String {
     let id = node.id;
     format!(
         "the disk of the data directory of node {id} is full: other nodes take over its tunnel groups and \
@@ -404,7 +422,7 @@ fn full(node: &NodeStatus) -> String {
 }
 
 /// Groups, tunnels and sessions by owner.
-fn owned(table: &Table) -> BTreeMap<NodeId, (u32, u64, u64)> {
+fn counts_by_owner(table: &Table) -> BTreeMap<NodeId, (u32, u64, u64)> {
     let mut owned: BTreeMap<NodeId, (u32, u64, u64)> = BTreeMap::new();
     for group in Group::all() {
         let (groups, tunnels, sessions) = owned.entry(table.ownership(group).owner).or_default();
@@ -422,7 +440,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_does_not_answer_is_named_with_what_may_still_fail() {
+    fn unresponsive_member_warning_states_the_remaining_fault_tolerance() {
         let node = |id, state: &str| NodeStatus {
             id: NodeId::new(id),
             state: state.into(),
@@ -430,20 +448,24 @@ mod tests {
             ..NodeStatus::default()
         };
         let mut nodes: Vec<NodeStatus> = (1..=3).map(|id| node(id, ALIVE)).collect();
-        assert!(silent(&nodes, false).is_empty());
+        assert!(unresponsive_warnings(&nodes, false).is_empty());
         nodes[1].state = "silent".into();
-        let texts = silent(&nodes, false);
+        let texts = unresponsive_warnings(&nodes, false);
         assert!(
             texts[0].text.starts_with("node 2 is unresponsive")
                 && texts[0].text.contains("cannot tolerate another failure")
         );
-        assert!(silent(&nodes, true).is_empty());
+        assert!(unresponsive_warnings(&nodes, true).is_empty());
         nodes.extend((4..=5).map(|id| node(id, ALIVE)));
-        assert!(silent(&nodes, false)[0].text.contains("1 more of its members"));
+        assert!(
+            unresponsive_warnings(&nodes, false)[0]
+                .text
+                .contains("1 more of its members")
+        );
     }
 
     #[test]
-    fn a_way_that_is_lost_is_named_with_its_cost() {
+    fn no_route_warning_names_the_lost_route_and_its_effect() {
         let node = |no_way_to_lacs, no_way_to_core, groups| NodeStatus {
             id: NodeId::new(2),
             no_way_to_lacs,
@@ -451,7 +473,7 @@ mod tests {
             groups,
             ..NodeStatus::default()
         };
-        assert_eq!(without_way(&node(false, false, 9)), None);
+        assert_eq!(no_route_warning(&node(false, false, 9)), None);
         let cases = [
             (node(true, false, 0), "no route to the LACs", "other nodes own"),
             (
@@ -466,7 +488,7 @@ mod tests {
             ),
         ];
         for (node, what, groups) in cases {
-            let text = without_way(&node).expect("said");
+            let text = no_route_warning(&node).expect("said");
             assert!(text.contains(what) && text.contains(groups), "{text}");
         }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::limits::L2TPV3_FROM;
-use holdfast_control::actors::context::Shared;
+use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_runtime::members::{Members, trunks};
 use holdfast_runtime::table::indexes::pseudowires::CircuitStatus;
@@ -17,17 +17,17 @@ use super::handover;
 
 const LOG_TARGET: &str = "holdfast::operator::trunks";
 
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Everything is reported again after this long, for a member that has missed a report.
-const REPEAT: Duration = Duration::from_secs(10);
+const FULL_REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Reports this node's trunk state and learned MAC addresses, and applies those that other members report.
 /// Spawn it as a task.
-pub async fn report(shared: Arc<Shared>) {
+pub async fn report(shared: Arc<NodeHandles>) {
     let (mut reported, mut repeat_at) = (Default::default(), Duration::ZERO);
     loop {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
         let (circuits, now) = (shared.directory.circuits(), clock::since_boot());
         let Some(view) = circuits.trunks().filter(|view| !view.own.0.is_empty()) else {
             continue;
@@ -73,16 +73,16 @@ pub async fn report(shared: Arc<Shared>) {
                 .for_each(|order| members.peers().order_all(order));
         }
         if is_full {
-            (reported, repeat_at) = (state, now + REPEAT);
+            (reported, repeat_at) = (state, now + FULL_REPORT_INTERVAL);
         }
     }
 }
 
 /// Hands over the groups whose pseudowires another member can serve better. Spawn it as a task.
-pub async fn hand_over(shared: Arc<Shared>) {
+pub async fn hand_over(shared: Arc<NodeHandles>) {
     let Some(members) = &shared.members else { return };
     loop {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
         let view = shared.directory.circuits().trunks();
         let Some(view) = view.filter(|view| view.own.0.values().any(|faults| !faults.is_empty())) else {
             continue;
@@ -90,11 +90,11 @@ pub async fn hand_over(shared: Arc<Shared>) {
         // A member that is less healthy than this one would have to hand the groups back immediately.
         let me = shared.table.published().me();
         let fit = members.fit(view.others.keys().copied().chain([me]).collect());
-        let moves = trunk_moves::due(&shared.directory, shared.table.published(), &view, &fit);
+        let moves = trunk_moves::groups_to_move(&shared.directory, shared.table.published(), &view, &fit);
         if !moves.is_empty() {
             tracing::warn!(target: LOG_TARGET, "this node cannot use a trunk; handing its pseudowires over to members that can");
             shared.metrics.count(Counter::TrunkHandovers);
-            if let Err(error) = handover::give(&shared, members, moves, None, None).await {
+            if let Err(error) = handover::transfer_groups(&shared, members, moves, None, None).await {
                 tracing::warn!(target: LOG_TARGET, %error, "cannot hand over the pseudowires");
             }
         }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
-use holdfast_control::actors::context::Shared;
-use holdfast_management::api::ClusterOrder;
+use holdfast_control::actors::context::NodeHandles;
+use holdfast_management::api::ClusterOperation;
 use holdfast_runtime::members::Members;
 use tokio::time::{Instant, sleep};
 
@@ -17,21 +17,21 @@ const LOG_TARGET: &str = "holdfast::operator::role";
 
 /// How often the role and the owned groups are checked. A node that has not seen the new role yet may hand
 /// groups back.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to wait for the members' configuration files to agree. A platform can take two minutes to update
 /// them all.
-const AGREEMENT: Duration = Duration::from_secs(180);
+const CONFIG_AGREEMENT_TIMEOUT: Duration = Duration::from_secs(180);
 /// The delay after a failed handover.
-const PAUSE: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Applies role changes for as long as the node runs. Spawn it as a task.
-pub async fn follow(shared: Arc<Shared>) {
+pub async fn follow_role_changes(shared: Arc<NodeHandles>) {
     let Some(members) = &shared.members else { return };
     let node = shared.config.load().node.id;
     let mut was_witness = members.is_witness(node);
     let mut said = String::new();
     loop {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
         let is_witness = members.is_witness(node);
         if was_witness != is_witness {
             await_agreement(members).await;
@@ -43,7 +43,7 @@ pub async fn follow(shared: Arc<Shared>) {
         if !is_witness || shared.table.published().own_groups().next().is_none() {
             continue;
         }
-        match move_groups(&shared, members, ClusterOrder::Drain { node }).await {
+        match move_groups(&shared, members, ClusterOperation::Drain { node }).await {
             Ok(groups) => {
                 said.clear();
                 tracing::info!(
@@ -62,7 +62,7 @@ pub async fn follow(shared: Arc<Shared>) {
                     );
                 }
                 said = text;
-                sleep(PAUSE).await;
+                sleep(RETRY_DELAY).await;
             }
         }
     }
@@ -72,9 +72,9 @@ pub async fn follow(shared: Arc<Shared>) {
 /// the tunnels back, or to the wrong node. The wait is limited, because an older release applies the change
 /// only at its next start.
 async fn await_agreement(members: &Members) {
-    let until = Instant::now() + AGREEMENT;
+    let until = Instant::now() + CONFIG_AGREEMENT_TIMEOUT;
     let differs = |node: &NodeId| members.agreements().has_other_members(*node);
     while members.alive().iter().any(differs) && Instant::now() < until {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }

@@ -11,12 +11,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_aaa::coa::acl_merge::Replaced;
+use holdfast_aaa::coa::acl_merge::ReplacedScopes;
 use holdfast_aaa::coa::{
-    Arrival, Dropped, ErrorCause, Refusal, Request, Server, Wanted, change, immutable_attributes, server,
-    session_match,
+    CoaAction, CoaDropReason, ErrorCause, NakReason, Request, Server, SessionSelector, change,
+    immutable_attributes, server, session_match,
 };
-use holdfast_aaa::radius::attribute_results::Finding;
+use holdfast_aaa::radius::attribute_results::AttributeResult;
 use holdfast_aaa::radius::items::Item;
 use holdfast_aaa::radius::request::NasIdentity;
 use holdfast_aaa::radius::service::Context;
@@ -24,18 +24,18 @@ use holdfast_cluster::limits::{EXPIRY_FROM, ORDERS_FROM};
 use holdfast_cluster::records::SessionRow;
 use holdfast_config::radius_attributes::dictionary::attribute;
 use holdfast_config::values::duration;
-use holdfast_control::actors::context::Shared;
+use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::engine::login::ignored_attributes;
 use holdfast_control::engine::session_commands;
 use holdfast_io::clock;
 use holdfast_io::coa_socket::{CoaSocket, Datagram};
-use holdfast_lns::coa_replay::ORDERS_REMEMBERED;
+use holdfast_lns::coa_replay::REPLAY_HISTORY_MAX;
 use holdfast_lns::rows::session_kind::{Leg, SessionKind};
 use holdfast_lns::rows::{expiry, grant_row};
 use holdfast_lns::session_change::Change;
 use holdfast_lns::switching::relayed_avps;
 use holdfast_protocol::SessionIds;
-use holdfast_runtime::members::remote_session_commands::{Outcome, RemoteOrder};
+use holdfast_runtime::members::remote_session_commands::{Outcome, RemoteCommand};
 use holdfast_telemetry::logging::Escaped;
 use holdfast_telemetry::metrics::{Counter, Limit};
 use holdfast_telemetry::throttled;
@@ -52,23 +52,23 @@ const REQUESTS_MAX: usize = 256;
 const SESSIONS_MAX: usize = 16;
 
 /// How long a request may take, including a failover. RADIUS servers retransmit in the meantime.
-const PATIENCE: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How often to check whether a request has taken effect.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How often the request is resent to the session's owner.
-const REPEAT: Duration = Duration::from_millis(500);
+const RESEND_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The pause after a socket error, which prevents a busy loop.
-const AFTER_ERROR: Duration = Duration::from_millis(10);
+const SOCKET_ERROR_DELAY: Duration = Duration::from_millis(10);
 
 /// Spawns the tasks that listen on `sockets`, and the task that executes requests forwarded by other nodes.
-pub fn start(shared: &Arc<Shared>, sockets: Vec<CoaSocket>) -> Vec<JoinHandle<()>> {
+pub fn start(shared: &Arc<NodeHandles>, sockets: Vec<CoaSocket>) -> Vec<JoinHandle<()>> {
     let metrics = &shared.metrics;
     for (limit, bound) in [
         (Limit::CoaRequests, REQUESTS_MAX),
-        (Limit::CoaRemembered, server::REMEMBERED_MAX),
+        (Limit::CoaRemembered, server::DUPLICATE_CACHE_MAX),
         (Limit::CoaSessions, SESSIONS_MAX),
     ] {
         metrics.set_limit(limit, bound as u64);
@@ -78,7 +78,7 @@ pub fn start(shared: &Arc<Shared>, sockets: Vec<CoaSocket>) -> Vec<JoinHandle<()
         server: RefCell::default(),
         room: Arc::new(Semaphore::new(REQUESTS_MAX)),
     });
-    let mut tasks = vec![actix::spawn(carry_out_others(shared.clone()))];
+    let mut tasks = vec![actix::spawn(execute_forwarded_requests(shared.clone()))];
     tasks.extend(sockets.into_iter().map(|socket| {
         tracing::info!(target: LOG_TARGET, address = %socket.address(), "listening for CoA and Disconnect requests");
         actix::spawn(listen(listener.clone(), socket))
@@ -88,50 +88,50 @@ pub fn start(shared: &Arc<Shared>, sockets: Vec<CoaSocket>) -> Vec<JoinHandle<()
 
 /// The state that all CoA sockets share.
 struct Listener {
-    shared: Arc<Shared>,
+    shared: Arc<NodeHandles>,
     server: RefCell<Server>,
     room: Arc<Semaphore>,
 }
 
 /// Why a request is not acknowledged.
-enum NotDone {
-    Refused(Refusal),
+enum RequestError {
+    Refused(NakReason),
     /// The outcome is unknown. The request may still take effect, through this copy or through one that
     /// another node has received.
     Unknown(&'static str),
 }
 
-const NO_QUORUM: NotDone = NotDone::Unknown("this node has no contact with a quorum");
+const NO_QUORUM: RequestError = RequestError::Unknown("this node has no contact with a quorum");
 
-impl From<Refusal> for NotDone {
-    fn from(refusal: Refusal) -> Self {
+impl From<NakReason> for RequestError {
+    fn from(refusal: NakReason) -> Self {
         Self::Refused(refusal)
     }
 }
 
 /// A reply that is queued for sending.
-struct Answer {
+struct QueuedReply {
     to: SocketAddr,
     from: IpAddr,
     octets: Arc<[u8]>,
 }
 
-async fn carry_out_others(shared: Arc<Shared>) {
+async fn execute_forwarded_requests(shared: Arc<NodeHandles>) {
     let inbox = shared
         .members
         .as_ref()
         .and_then(|members| members.remote_orders().inbox());
     let Some(mut inbox) = inbox else { return };
     while let Some(order) = inbox.recv().await {
-        session_commands::carry_out(&shared.engine, &order);
+        session_commands::execute(&shared.engine, &order);
     }
 }
 
 async fn listen(listener: Rc<Listener>, mut socket: CoaSocket) {
-    let (answers, mut ready) = mpsc::channel::<Answer>(REQUESTS_MAX);
+    let (answers, mut ready) = mpsc::channel::<QueuedReply>(REQUESTS_MAX);
     loop {
         tokio::select! {
-            Some(Answer { to, from, octets }) = ready.recv() => socket.answer(to, from, &octets),
+            Some(QueuedReply { to, from, octets }) = ready.recv() => socket.answer(to, from, &octets),
             heard = socket.receive() => match heard {
                 Ok(datagrams) => {
                     for datagram in datagrams {
@@ -142,7 +142,7 @@ async fn listen(listener: Rc<Listener>, mut socket: CoaSocket) {
                 }
                 Err(error) => {
                     throttled!(warn, target: LOG_TARGET, %error, "cannot read from the CoA socket");
-                    sleep(AFTER_ERROR).await;
+                    sleep(SOCKET_ERROR_DELAY).await;
                 }
             },
         }
@@ -155,7 +155,7 @@ impl Listener {
     fn on_datagram(
         self: &Rc<Self>,
         datagram: &Datagram,
-        answers: &mpsc::Sender<Answer>,
+        answers: &mpsc::Sender<QueuedReply>,
     ) -> Option<Arc<[u8]>> {
         let metrics = &self.shared.metrics;
         metrics.count(Counter::CoaReceived);
@@ -170,57 +170,57 @@ impl Listener {
         let remembered = self.server.borrow().remembered() as u64;
         metrics.set_current(Limit::CoaRemembered, remembered);
         match arrival {
-            Arrival::Drop(why) => {
+            CoaAction::Drop(why) => {
                 self.on_dropped(from, why);
                 None
             }
-            Arrival::Again(answer) => {
+            CoaAction::Again(answer) => {
                 metrics.count(Counter::CoaRepeated);
                 Some(answer)
             }
-            Arrival::Full(nak) => {
+            CoaAction::Full(nak) => {
                 metrics.hit(Limit::CoaRemembered);
                 metrics.count(Counter::CoaRefused);
                 let window = duration::format(policy.window);
                 throttled!(warn, target: LOG_TARGET, %from, "CoA or Disconnect request rejected: too many requests within {window}");
                 Some(nak.into())
             }
-            Arrival::Work(request) => self.begin(request, datagram, answers),
+            CoaAction::Work(request) => self.start_request(request, datagram, answers),
         }
     }
 
-    fn on_dropped(&self, from: SocketAddr, why: Dropped) {
+    fn on_dropped(&self, from: SocketAddr, why: CoaDropReason) {
         let counter = match why {
-            Dropped::UnknownClient => Counter::CoaUnknownClient,
-            Dropped::Malformed => Counter::CoaMalformed,
-            Dropped::Unverified | Dropped::MessageAuthenticatorMissing => Counter::CoaUnverified,
-            Dropped::TimestampMissing | Dropped::OutOfWindow => Counter::CoaOutOfWindow,
-            Dropped::UnderWay => return self.shared.metrics.count(Counter::CoaRepeated),
+            CoaDropReason::UnknownClient => Counter::CoaUnknownClient,
+            CoaDropReason::Malformed => Counter::CoaMalformed,
+            CoaDropReason::Unverified | CoaDropReason::MessageAuthenticatorMissing => Counter::CoaUnverified,
+            CoaDropReason::TimestampMissing | CoaDropReason::OutOfWindow => Counter::CoaOutOfWindow,
+            CoaDropReason::UnderWay => return self.shared.metrics.count(Counter::CoaRepeated),
         };
         self.shared.metrics.count(counter);
         throttled!(warn, target: LOG_TARGET, %from, "packet on the CoA socket dropped: {why}");
     }
 
-    fn begin(
+    fn start_request(
         self: &Rc<Self>,
         mut request: Request,
         &Datagram { from, to, .. }: &Datagram,
-        answers: &mpsc::Sender<Answer>,
+        answers: &mpsc::Sender<QueuedReply>,
     ) -> Option<Arc<[u8]>> {
         let Ok(place) = self.room.clone().try_acquire_owned() else {
             self.shared.metrics.hit(Limit::CoaRequests);
             let why = "too many requests are in progress";
             let not_done = match has_quorum(&self.shared) {
-                true => Refusal::new(ErrorCause::ResourcesUnavailable, why).into(),
+                true => NakReason::new(ErrorCause::ResourcesUnavailable, why).into(),
                 false => NO_QUORUM,
             };
-            return self.answer(&request, from, Err(not_done));
+            return self.finish_request(&request, from, Err(not_done));
         };
         let (listener, answers) = (self.clone(), answers.clone());
         actix::spawn(async move {
-            let outcome = carry_out(&listener.shared, &mut request, to).await;
-            if let Some(octets) = listener.answer(&request, from, outcome) {
-                let answer = Answer {
+            let outcome = execute_request(&listener.shared, &mut request, to).await;
+            if let Some(octets) = listener.finish_request(&request, from, outcome) {
+                let answer = QueuedReply {
                     to: from,
                     from: to,
                     octets,
@@ -233,7 +233,12 @@ impl Listener {
         None
     }
 
-    fn answer(&self, request: &Request, from: SocketAddr, outcome: Result<(), NotDone>) -> Option<Arc<[u8]>> {
+    fn finish_request(
+        &self,
+        request: &Request,
+        from: SocketAddr,
+        outcome: Result<(), RequestError>,
+    ) -> Option<Arc<[u8]>> {
         let metrics = &self.shared.metrics;
         let what = match request.is_disconnect() {
             true => "Disconnect-Request",
@@ -243,8 +248,10 @@ impl Listener {
         let user = Escaped(user.unwrap_or_default());
         let (reply, why) = match outcome {
             Ok(()) => (Some(Ok(())), String::new()),
-            Err(NotDone::Refused(refusal)) => (request.reply_to_refusal(refusal.cause), refusal.to_string()),
-            Err(NotDone::Unknown(why)) => (None, why.to_owned()),
+            Err(RequestError::Refused(refusal)) => {
+                (request.reply_to_refusal(refusal.cause), refusal.to_string())
+            }
+            Err(RequestError::Unknown(why)) => (None, why.to_owned()),
         };
         match reply {
             Some(Ok(())) => metrics.count(Counter::CoaDone),
@@ -262,20 +269,20 @@ impl Listener {
     }
 }
 
-fn has_quorum(shared: &Shared) -> bool {
+fn has_quorum(shared: &NodeHandles) -> bool {
     let members = shared.members.as_ref();
     members.is_none_or(|members| members.has_lease())
 }
 
 /// A session that matches a request.
-type Found = (SessionIds, Arc<SessionRow>);
+type MatchedSession = (SessionIds, Arc<SessionRow>);
 
 /// Parses the requested change and resolves its policy names. Also returns the attributes that cannot be
 /// changed, which must equal the session's values.
-fn wanted_change<'r>(
-    shared: &Shared,
+fn parse_requested_change<'r>(
+    shared: &NodeHandles,
     request: &'r Request,
-) -> Result<(Change, Replaced, Vec<Item<'r>>), Refusal> {
+) -> Result<(Change, ReplacedScopes, Vec<Item<'r>>), NakReason> {
     let packet = request.packet();
     let (config, policies) = (shared.config.load(), shared.engine.subscribers.policies.load());
     let context = Context {
@@ -284,76 +291,82 @@ fn wanted_change<'r>(
         time: shared.engine.wall_time(),
     };
     let reading = match request.is_disconnect() {
-        true => change::of_disconnect(&packet, context),
-        false => change::of_coa(&packet, context),
+        true => change::parse_disconnect(&packet, context),
+        false => change::parse_coa(&packet, context),
     };
-    report(shared, request, &reading.findings);
+    report_attribute_findings(shared, request, &reading.findings);
     let mut change = reading.change?;
     policies.complete_change(&mut change).map_err(|unknown| {
         ignored_attributes::count_unknown_name(&shared.engine, &unknown.0);
-        Refusal::new(ErrorCause::InvalidAttributeValue, unknown.to_string())
+        NakReason::new(ErrorCause::InvalidAttributeValue, unknown.to_string())
     })?;
     Ok((change, reading.replaced, reading.repeated))
 }
 
-fn report(shared: &Shared, request: &Request, findings: &[Finding<'_>]) {
+fn report_attribute_findings(shared: &NodeHandles, request: &Request, findings: &[AttributeResult<'_>]) {
     let user = request.packet().first(attribute::USER_NAME).map(|a| a.value);
     ignored_attributes::report(&shared.engine, findings, user.unwrap_or_default(), "CoA client");
 }
 
 /// Rejects a request whose unchangeable attributes differ from those of a session.
-fn check_repeats(
-    shared: &Shared,
+fn check_unchangeable_attributes(
+    shared: &NodeHandles,
     request: &Request,
     repeated: &[Item<'_>],
     has_effect: bool,
-    found: &[Found],
-) -> Result<(), Refusal> {
+    found: &[MatchedSession],
+) -> Result<(), NakReason> {
     let (packet, config) = (request.packet(), shared.config.load());
-    let check = |(_, row): &Found| immutable_attributes::check(&packet, repeated, has_effect, row, &config);
+    let check =
+        |(_, row): &MatchedSession| immutable_attributes::check(&packet, repeated, has_effect, row, &config);
     let Some(finding) = found.iter().find_map(check) else {
         return Ok(());
     };
-    let refusal = Refusal::new(ErrorCause::UnsupportedAttribute, finding.to_string());
-    report(shared, request, &[finding]);
+    let refusal = NakReason::new(ErrorCause::UnsupportedAttribute, finding.to_string());
+    report_attribute_findings(shared, request, &[finding]);
     Err(refusal)
 }
 
-async fn carry_out(shared: &Arc<Shared>, request: &mut Request, addressed: IpAddr) -> Result<(), NotDone> {
-    let until = Instant::now() + PATIENCE;
-    let change = wanted_change(shared, request)?;
+async fn execute_request(
+    shared: &Arc<NodeHandles>,
+    request: &mut Request,
+    addressed: IpAddr,
+) -> Result<(), RequestError> {
+    let until = Instant::now() + REQUEST_TIMEOUT;
+    let change = parse_requested_change(shared, request)?;
     let nas = NasIdentity::of(&shared.config.load());
-    let wanted = session_match::wanted(&request.packet(), &nas, addressed)?;
+    let wanted = session_match::parse_selector(&request.packet(), &nas, addressed)?;
     // Without a quorum the table may be outdated, and the owner would apply the request long after its client gave up.
     wait_until(until, || has_quorum(shared)).await?;
     let is_exact = wanted.is_exact();
-    let mut found = find(shared, wanted, request.is_disconnect()).await;
+    let mut found = find_sessions(shared, wanted, request.is_disconnect()).await;
     if !is_exact {
         drop_later_sessions(shared, request, &mut found, until).await?;
     }
     let (found, change) = plan(shared, request, found, change)?;
-    have_done(shared, request, &found, &change, until).await
+    send_to_owners_and_wait(shared, request, &found, &change, until).await
 }
 
 /// Waits for a condition that needs a quorum, and fails at the deadline.
-async fn wait_until(deadline: Instant, is_ready: impl Fn() -> bool) -> Result<(), NotDone> {
+async fn wait_until(deadline: Instant, is_ready: impl Fn() -> bool) -> Result<(), RequestError> {
     while !is_ready() {
         if Instant::now() >= deadline {
             return Err(NO_QUORUM);
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
 
 /// Removes the sessions that began after the request was made, so that a replay cannot affect them.
 async fn drop_later_sessions(
-    shared: &Shared,
+    shared: &NodeHandles,
     request: &Request,
-    found: &mut Vec<Found>,
+    found: &mut Vec<MatchedSession>,
     deadline: Instant,
-) -> Result<(), NotDone> {
-    let is_later = |(_, row): &Found| request.is_older_than(age(shared, row), clock::unix().as_secs());
+) -> Result<(), RequestError> {
+    let is_later =
+        |(_, row): &MatchedSession| request.is_older_than(age(shared, row), clock::unix().as_secs());
     if !found.iter().any(is_later) {
         return Ok(());
     }
@@ -369,14 +382,14 @@ async fn drop_later_sessions(
     if found.is_empty() {
         shared.metrics.count(Counter::CoaReplayed);
         let why = "the request is older than the session: it was replayed, or the clocks differ";
-        return Err(Refusal::new(ErrorCause::SessionContextNotFound, why).into());
+        return Err(NakReason::new(ErrorCause::SessionContextNotFound, why).into());
     }
     Ok(())
 }
 
 /// Returns the age of a session. Table time does not advance during an outage. Elapsed time does, but a row
 /// records it only once PPP has opened.
-fn age(shared: &Shared, row: &SessionRow) -> Duration {
+fn age(shared: &NodeHandles, row: &SessionRow) -> Duration {
     let now = shared.engine.now();
     let since_call = Duration::from_millis(now.table_ms.saturating_sub(row.created_ms));
     let opened = row.ppp.as_ref().filter(|ppp| ppp.opened().is_some());
@@ -386,11 +399,11 @@ fn age(shared: &Shared, row: &SessionRow) -> Duration {
 /// Validates the request against the matching sessions. Returns the sessions whose owners must act, and the
 /// change to apply.
 fn plan(
-    shared: &Shared,
+    shared: &NodeHandles,
     request: &Request,
-    found: Vec<Found>,
-    (mut change, replaced, repeated): (Change, Replaced, Vec<Item<'_>>),
-) -> Result<(Vec<Found>, Change), Refusal> {
+    found: Vec<MatchedSession>,
+    (mut change, replaced, repeated): (Change, ReplacedScopes, Vec<Item<'_>>),
+) -> Result<(Vec<MatchedSession>, Change), NakReason> {
     let end = request.is_disconnect();
     let has_effect = end || !change.is_empty();
     let most = if end { SESSIONS_MAX } else { 1 };
@@ -399,17 +412,17 @@ fn plan(
     }
     if found.is_empty() {
         let why = "no session matches all identification attributes";
-        return Err(Refusal::new(ErrorCause::SessionContextNotFound, why));
+        return Err(NakReason::new(ErrorCause::SessionContextNotFound, why));
     }
     if found.len() > most {
         shared.metrics.hit(Limit::CoaSessions);
         let why = format!("the number of matching sessions exceeds the limit of {most}");
         let cause = ErrorCause::MultipleSessionSelectionUnsupported;
-        return Err(Refusal::new(cause, why));
+        return Err(NakReason::new(cause, why));
     }
     if !end && found.iter().any(|(_, row)| row.is_ethernet()) {
         let why = "the session is an Ethernet pseudowire, whose rates only its [[pseudowire]] section sets";
-        return Err(Refusal::new(ErrorCause::UnsupportedService, why));
+        return Err(NakReason::new(ErrorCause::UnsupportedService, why));
     }
     let can_apply = |row: &SessionRow| match SessionKind::of(row) {
         SessionKind::Terminated
@@ -421,14 +434,14 @@ fn plan(
     if !end && !found.iter().all(|(_, row)| can_apply(row)) {
         let why =
             "the session is switched to another LNS, and only that LNS can apply rate limits and filters";
-        return Err(Refusal::new(ErrorCause::UnsupportedAttribute, why));
+        return Err(NakReason::new(ErrorCause::UnsupportedAttribute, why));
     }
     if change.order.is_some() && found.iter().all(|(_, row)| change.is_in(row)) {
         // Another node has received the same request, and it is already applied.
         shared.metrics.count(Counter::CoaRepeated);
         return Ok((Vec::new(), change));
     }
-    check_repeats(shared, request, &repeated, has_effect, &found)?;
+    check_unchangeable_attributes(shared, request, &repeated, has_effect, &found)?;
     if !has_effect {
         return Ok((Vec::new(), change));
     }
@@ -444,7 +457,7 @@ fn plan(
 }
 
 /// Converts an expiry date to a session timeout while the table cannot store dates.
-fn make_expiry_storable(shared: &Shared, change: &mut Change, row: &SessionRow) {
+fn make_expiry_storable(shared: &NodeHandles, change: &mut Change, row: &SessionRow) {
     if shared.table.published().version() < EXPIRY_FROM
         && let Some(date) = change.expires_unix_s.take()
     {
@@ -457,9 +470,9 @@ fn make_expiry_storable(shared: &Shared, change: &mut Change, row: &SessionRow) 
 
 /// Finds the matching sessions, up to one more than the limit. A session that is not open yet matches only a
 /// Disconnect-Request (`end`).
-async fn find(shared: &Arc<Shared>, wanted: Wanted, end: bool) -> Vec<Found> {
+async fn find_sessions(shared: &Arc<NodeHandles>, wanted: SessionSelector, end: bool) -> Vec<MatchedSession> {
     let directory = shared.directory.clone();
-    let spellings = wanted.spellings(shared.engine.subscribers.users.load().same_user());
+    let spellings = wanted.realm_variants(shared.engine.subscribers.users.load().same_user());
     let search = move || {
         let candidates = spellings
             .iter()
@@ -482,17 +495,17 @@ async fn find(shared: &Arc<Shared>, wanted: Wanted, end: bool) -> Vec<Found> {
 }
 
 /// Sends the request to the owners of these sessions, and waits until the table shows all changes.
-async fn have_done(
-    shared: &Shared,
+async fn send_to_owners_and_wait(
+    shared: &NodeHandles,
     request: &mut Request,
-    found: &[Found],
+    found: &[MatchedSession],
     change: &Change,
     until: Instant,
-) -> Result<(), NotDone> {
+) -> Result<(), RequestError> {
     let end = request.is_disconnect();
     let mut waiting = Vec::new();
     for (ids, row) in found {
-        let order = RemoteOrder::new(*ids, row, change.clone(), end);
+        let order = RemoteCommand::new(*ids, row, change.clone(), end);
         waiting.push((*ids, row, order));
     }
     let mut next = Instant::now();
@@ -504,15 +517,15 @@ async fn have_done(
                 Some(Outcome::Gone) if has_expired(shared, row, change) => log(ids, row, end),
                 Some(Outcome::Gone) => {
                     let why = "the session ended before the change was applied";
-                    return Err(Refusal::new(ErrorCause::SessionContextNotFound, why).into());
+                    return Err(NakReason::new(ErrorCause::SessionContextNotFound, why).into());
                 }
                 Some(Outcome::Outdated) => {
                     shared.metrics.count(Counter::CoaReplayed);
                     let why = format!(
-                        "the request is older than the last {ORDERS_REMEMBERED} requests applied to the \
+                        "the request is older than the last {REPLAY_HISTORY_MAX} requests applied to the \
                          session: it was replayed, or too many were sent at once"
                     );
-                    return Err(Refusal::new(ErrorCause::ResourcesUnavailable, why).into());
+                    return Err(NakReason::new(ErrorCause::ResourcesUnavailable, why).into());
                 }
                 None => still.push((ids, row, order)),
             }
@@ -524,21 +537,21 @@ async fn have_done(
         let now = Instant::now();
         if now >= until {
             let why = "the node that owns the session has not applied it yet";
-            return Err(NotDone::Unknown(why));
+            return Err(RequestError::Unknown(why));
         }
         if now >= next {
-            next = now + REPEAT;
-            request.note_passed_on();
+            next = now + RESEND_INTERVAL;
+            request.mark_sent_to_owner();
             waiting
                 .iter()
                 .for_each(|(_, _, order)| session_commands::send(&shared.engine, order));
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Whether the change sets a Session-Timeout or expiry date that has passed, and so ends the session at once.
-fn has_expired(shared: &Shared, row: &SessionRow, change: &Change) -> bool {
+fn has_expired(shared: &NodeHandles, row: &SessionRow, change: &Change) -> bool {
     let lasted = row
         .ppp
         .as_ref()

@@ -7,46 +7,51 @@
 use std::time::Duration;
 
 use holdfast_cluster::records::TunnelState;
-use holdfast_control::actors::context::Shared;
+use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::engine::session_commands;
 use holdfast_lns::session_change::Change;
 use holdfast_management::api::{ApiError, ErrorCode, Target};
 use holdfast_protocol::{SessionId, TunnelId};
 use holdfast_runtime::members::relay_codec;
-use holdfast_runtime::members::remote_session_commands::RemoteOrder;
-use holdfast_runtime::messages::{SessionOrder, ShardInput, TunnelOrder};
+use holdfast_runtime::members::remote_session_commands::RemoteCommand;
+use holdfast_runtime::messages::{SessionCommand, ShardInput, TunnelCommand};
 use holdfast_runtime::peers::Frame;
 use tokio::time::{Instant, sleep};
 
 /// How long a disconnect may take, including a failover.
-const PATIENCE: Duration = Duration::from_secs(10);
+const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How often to check whether the disconnect has taken effect.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How often the command is resent to the owner.
-const REPEAT: Duration = Duration::from_millis(500);
+const RESEND_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Disconnects a session or tunnel. Returns once the table has recorded the disconnect, which any later owner
 /// then completes.
 ///
 /// # Errors
 /// The owner did not act in time.
-pub async fn carry_out(shared: &Shared, target: Target) -> Result<(), ApiError> {
+pub async fn execute(shared: &NodeHandles, target: Target) -> Result<(), ApiError> {
     let (tunnel, session) = match target {
         Target::Tunnel(tunnel) => (tunnel, None),
         Target::Session(tunnel, session) => (tunnel, Some(session)),
     };
     let end = session.map(|session| {
         let row = shared.directory.session(tunnel, session)?.row;
-        Some(RemoteOrder::new((tunnel, session), &row, Change::default(), true))
+        Some(RemoteCommand::new(
+            (tunnel, session),
+            &row,
+            Change::default(),
+            true,
+        ))
     });
     let is_over = || match &end {
         None => is_closing(shared, tunnel),
         Some(None) => true,
         Some(Some(end)) => session_commands::outcome(&shared.engine, end).is_some(),
     };
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + DISCONNECT_TIMEOUT;
     let mut tell = Instant::now();
     while !is_over() {
         let now = Instant::now();
@@ -58,37 +63,37 @@ pub async fn carry_out(shared: &Shared, target: Target) -> Result<(), ApiError> 
             return Err(ApiError::new(ErrorCode::Unavailable, text));
         }
         if now >= tell {
-            tell = now + REPEAT;
-            order(shared, tunnel, session);
+            tell = now + RESEND_INTERVAL;
+            send_to_owner(shared, tunnel, session);
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
 
-fn is_closing(shared: &Shared, tunnel: TunnelId) -> bool {
+fn is_closing(shared: &NodeHandles, tunnel: TunnelId) -> bool {
     let facts = shared.directory.tunnel(tunnel);
     facts.is_none_or(|facts| matches!(facts.state, TunnelState::Closing | TunnelState::Closed))
 }
 
 /// Sends the disconnect command to the tunnel's current owner.
-fn order(shared: &Shared, tunnel: TunnelId, session: Option<SessionId>) {
+fn send_to_owner(shared: &NodeHandles, tunnel: TunnelId, session: Option<SessionId>) {
     let published = shared.table.published();
     if let Some(members) = shared.members.as_ref().filter(|_| !published.owns(tunnel)) {
         // If the owner is unreachable, the caller retries shortly.
-        let order = Frame::Order(relay_codec::disconnect_order(tunnel, session));
+        let order = Frame::Order(relay_codec::encode_disconnect(tunnel, session));
         let _ = members.peers().send(published.owner(tunnel.group()), order);
         return;
     }
     shared.engine.shard_of(tunnel).send(match session {
         None => ShardInput::Tunnel {
             tunnel,
-            order: TunnelOrder::administrative_end(),
+            order: TunnelCommand::administrative_end(),
         },
         Some(session) => ShardInput::Session {
             tunnel,
             session,
-            order: SessionOrder::administrative_end(),
+            order: SessionCommand::administrative_end(),
         },
     });
 }

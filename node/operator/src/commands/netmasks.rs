@@ -1,6 +1,8 @@
-//! Remembers, reports and clears the shared networks that [`holdfast_runtime::table::indexes::netmasks`] detects.
+//! Remembers, reports and clears the shared networks that [`holdfast_runtime::table::indexes::netmasks`]
+//! detects.
 //!
-//! The session table stores them. Until an upgrade is finalized it cannot, so the members copy them from each other's memory.
+//! The session table stores them. Until an upgrade is finalized it cannot, so the members copy them from each
+//! other's memory.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -11,7 +13,7 @@ use holdfast_cluster::commands::ExtendedCommand;
 use holdfast_cluster::limits::{SHARED_NETWORKS_FROM, SHARED_NETWORKS_MAX};
 use holdfast_cluster::{NodeId, Verdict};
 use holdfast_config::NetmaskRoutes;
-use holdfast_control::actors::context::Shared;
+use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_management::api::{ApiError, Condition, ConditionCode, ErrorCode};
 use holdfast_runtime::table::ReplyTo;
@@ -23,7 +25,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::NodeBackend;
-use crate::cluster::member_rpc::{AllMembers, Question};
+use crate::cluster::member_rpc::{MemberRequest, MemberRpc};
 
 const LOG_TARGET: &str = "holdfast::operator::netmasks";
 
@@ -36,15 +38,15 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The state of the exchange between the members.
 #[derive(Debug, Default)]
-pub struct Exchange {
-    members: OnceLock<Weak<AllMembers>>,
+pub struct SharedNetworkSync {
+    members: OnceLock<Weak<MemberRpc>>,
     /// In seconds since boot.
     paused_until_s: AtomicU64,
 }
 
 /// Stores the shared networks in the table, or copies them from the other members until that is possible.
 /// Spawn it as a task.
-pub async fn keep(all: Arc<AllMembers>) {
+pub async fn sync_shared_networks(all: Arc<MemberRpc>) {
     let shared = &all.backend.shared;
     all.backend
         .process
@@ -75,12 +77,12 @@ pub async fn keep(all: Arc<AllMembers>) {
 }
 
 /// Returns the networks that are not routed to any subscriber, because several users share them.
-pub(crate) fn withheld(shared: &Shared) -> Vec<Ipv4Net> {
+pub(crate) fn withheld(shared: &NodeHandles) -> Vec<Ipv4Net> {
     shared.directory.netmasks().withheld().collect()
 }
 
 /// The warning about wide netmasks.
-pub(crate) fn condition(shared: &Shared) -> Option<Condition> {
+pub(crate) fn condition(shared: &NodeHandles) -> Option<Condition> {
     let netmasks = shared.directory.netmasks();
     let text = match shared.config.load().login.netmask_routes {
         Some(NetmaskRoutes::All) => return None,
@@ -152,7 +154,7 @@ async fn clear_on_peers(backend: &NodeBackend, network: Ipv4Net) -> bool {
     };
     for node in Vec::from_iter(upgraded_peers(&backend.shared)) {
         if all
-            .ask::<()>(Some(node), Question::ClearSharedNetwork(network))
+            .ask::<()>(Some(node), MemberRequest::ClearSharedNetwork(network))
             .await
             .is_err()
         {
@@ -162,9 +164,9 @@ async fn clear_on_peers(backend: &NodeBackend, network: Ipv4Net) -> bool {
     true
 }
 
-async fn copy_from(all: Arc<AllMembers>, node: NodeId) {
+async fn copy_from(all: Arc<MemberRpc>, node: NodeId) {
     let networks: Vec<Ipv4Net> = all
-        .ask(Some(node), Question::SharedNetworks)
+        .ask(Some(node), MemberRequest::SharedNetworks)
         .await
         .unwrap_or_default();
     let mut netmasks = all.backend.shared.directory.netmasks();
@@ -174,7 +176,7 @@ async fn copy_from(all: Arc<AllMembers>, node: NodeId) {
 }
 
 /// Returns the connected members whose release supports shared networks.
-fn upgraded_peers(shared: &Shared) -> impl Iterator<Item = NodeId> {
+fn upgraded_peers(shared: &NodeHandles) -> impl Iterator<Item = NodeId> {
     let peers = shared.members.iter().flat_map(|members| members.peers().status());
     peers.filter_map(|peer| {
         (peer.connected.is_some() && peer.hello?.newest_version >= SHARED_NETWORKS_FROM)
@@ -182,11 +184,11 @@ fn upgraded_peers(shared: &Shared) -> impl Iterator<Item = NodeId> {
     })
 }
 
-fn can_store(shared: &Shared) -> bool {
+fn can_store(shared: &NodeHandles) -> bool {
     shared.table.published().version() >= SHARED_NETWORKS_FROM
 }
 
-async fn commit(shared: &Shared, command: ExtendedCommand) -> bool {
+async fn commit(shared: &NodeHandles, command: ExtendedCommand) -> bool {
     let (waiter, verdict) = oneshot::channel();
     shared.table.propose_extended(ReplyTo::Waiter(waiter), command);
     matches!(

@@ -5,14 +5,14 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use holdfast_aaa::address_conflict::SameUser;
+use holdfast_aaa::address_conflict::UserNameMatcher;
 use holdfast_aaa::filters::Scope;
 use holdfast_aaa::radius::client::Settings;
 use holdfast_aaa::{Filters, LocalUsers, Policies};
 use holdfast_cluster::NodeId;
 use holdfast_cluster::records::SessionRow;
 use holdfast_config::{Config, MemberConfig, Reload};
-use holdfast_control::actors::context::Shared;
+use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::engine::admission_limits;
 use holdfast_io::xdp;
 use holdfast_management::api::ReloadReport;
@@ -31,7 +31,7 @@ const LOG_TARGET: &str = "holdfast::operator::reload";
 /// The file's member list conflicts with the running cluster, or the file removes a filter that is in use.
 /// Nothing has changed in that case.
 pub fn apply(
-    shared: &Shared,
+    shared: &NodeHandles,
     filters: &ArcSwap<Filters>,
     log: &LogControl,
     file: &Config,
@@ -45,7 +45,7 @@ pub fn apply(
         let own = config.node.id;
         let group = members.group();
         let stays = |node| !config.is_automatic() && group.contains(node) && !members.is_removed(own);
-        if let Some(why) = contradiction(own, &shared.config.load().members, &config.members, stays) {
+        if let Some(why) = member_list_error(own, &shared.config.load().members, &config.members, stays) {
             return Err(why);
         }
     }
@@ -98,7 +98,7 @@ pub fn apply(
         .engine
         .subscribers
         .users
-        .store(Arc::new(LocalUsers::of(&config)));
+        .store(Arc::new(LocalUsers::from_config(&config)));
     if let Some(members) = &shared.members {
         members.reconfigure(&config);
         match renew_certificate(members, &config) {
@@ -122,21 +122,21 @@ pub fn apply(
     Ok(report)
 }
 
-fn configure_pools(shared: &Shared, config: &Config) {
+fn configure_pools(shared: &NodeHandles, config: &Config) {
     let subscribers = &shared.engine.subscribers;
     let mut pools = subscribers
         .pools
         .lock()
         .expect("nothing panics with the pools locked");
     pools.configure(&config.pools, &config.users);
-    pools.set_same_user(SameUser::of(config));
+    pools.set_user_matcher(UserNameMatcher::from_config(config));
     drop(pools);
     let mut prefixes = subscribers
         .prefixes
         .lock()
         .expect("nothing panics with the prefixes locked");
     prefixes.configure(&config.pools, &config.users);
-    prefixes.set_same_user(SameUser::of(config));
+    prefixes.set_user_matcher(UserNameMatcher::from_config(config));
 }
 
 /// Loads the node's certificate again. Returns a message for the reload report if it has changed or cannot be
@@ -172,7 +172,7 @@ fn log_report(report: &ReloadReport) {
 
 /// Returns an error message if `config` removes a filter that sessions still use. All traffic of those
 /// sessions would be dropped.
-fn filter_in_use(shared: &Shared, config: &Config) -> Option<String> {
+fn filter_in_use(shared: &NodeHandles, config: &Config) -> Option<String> {
     let running = shared.config.load();
     let known: HashSet<&str> = running
         .filters
@@ -210,7 +210,7 @@ fn filter_in_use(shared: &Shared, config: &Config) -> Option<String> {
 
 /// Returns an error message if the new member list is invalid. `own` is this node. A node for which `stays`
 /// is true is still in the Raft group, and must stay in the list.
-fn contradiction(
+fn member_list_error(
     own: NodeId,
     running: &[MemberConfig],
     members: &[MemberConfig],
@@ -252,28 +252,29 @@ mod tests {
     }
 
     #[test]
-    fn who_belongs_to_the_cluster_stays_in_the_list() {
+    fn reload_cannot_drop_a_current_member_from_the_list() {
         let running = [member(1, 1), member(2, 2), member(3, 3)];
         let mistyped = [member(1, 1), member(2, 2), member(33, 3)];
-        let why = contradiction(NodeId::new(1), &running, &mistyped, |id| id.get() <= 3).expect("a mistake");
+        let why =
+            member_list_error(NodeId::new(1), &running, &mistyped, |id| id.get() <= 3).expect("a mistake");
         assert!(why.contains("no [[member]] with id = 3 (10.0.0.3:1710)"), "{why}");
         assert!(why.contains("holdfast cluster remove 3"), "{why}");
         assert_eq!(
-            contradiction(NodeId::new(1), &running, &mistyped, |id| id.get() < 3),
+            member_list_error(NodeId::new(1), &running, &mistyped, |id| id.get() < 3),
             None
         );
         let grown = [member(1, 1), member(2, 2), member(3, 9), member(4, 4)];
         assert_eq!(
-            contradiction(NodeId::new(1), &running, &grown, |id| id.get() <= 3),
+            member_list_error(NodeId::new(1), &running, &grown, |id| id.get() <= 3),
             None
         );
     }
 
     #[test]
-    fn nobody_takes_an_address_that_this_node_has() {
+    fn reload_cannot_give_this_nodes_address_to_another_member() {
         let running = [member(1, 1), member(2, 2)];
         let swapped = [member(1, 1), member(2, 1)];
-        let why = contradiction(NodeId::new(1), &running, &swapped, |_| true).expect("a mistake");
+        let why = member_list_error(NodeId::new(1), &running, &swapped, |_| true).expect("a mistake");
         assert!(why.contains("10.0.0.1:1710 is this node's address"), "{why}");
     }
 }

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use holdfast_control::actors::context::Shared;
+use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_management::api::{HolderReport, Tenure};
 use holdfast_monitoring::history::{Reader, Record};
@@ -24,7 +24,7 @@ struct Search {
 
 /// Searches the current sessions and the history. Blocks.
 pub fn find(
-    shared: &Shared,
+    shared: &NodeHandles,
     history: &Reader,
     address: IpAddr,
     at_unix_s: u64,
@@ -80,7 +80,7 @@ impl Search {
         let Some(network) = self.network(record) else {
             return;
         };
-        let (tenure, report) = (tenure(record, network, is_online), &mut self.report);
+        let (tenure, report) = (holding_period(record, network, is_online), &mut self.report);
         if tenure.from_unix_s > report.at_unix_s {
             report.after = report
                 .after
@@ -111,7 +111,7 @@ impl Search {
     }
 }
 
-fn tenure(record: &Record, network: IpNet, is_online: bool) -> Tenure {
+fn holding_period(record: &Record, network: IpNet, is_online: bool) -> Tenure {
     Tenure {
         user: names::text(&record.user),
         site: record.site.clone(),
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_prefix_at_that_time_has_the_address() {
+    fn holder_is_the_longest_prefix_match_at_the_given_time() {
         let calls = [
             call("last", &[10, 0, 0, 1, 32], 500, 600),
             call("next", &[10, 0, 0, 1, 32], 400, 500),

@@ -4,15 +4,15 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
-use holdfast_control::actors::context::Shared;
+use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_management::api::{Condition, ConditionCode as Code, EthernetInfo, LacInfo, SiteInfo};
-use holdfast_monitoring::watchers::readiness::Hindrance;
+use holdfast_monitoring::watchers::readiness::ServiceProblem;
 use holdfast_monitoring::watchers::{fitness, health, removed_members, ride_through};
 use holdfast_service::human;
 
 use super::{ipsec, pseudowires, sites};
-use crate::backend::{Process, pools, radius_status};
+use crate::backend::{ProcessState, pools, radius_status};
 use crate::cluster::status;
 use crate::recovery::{hold_down, promotion};
 
@@ -33,11 +33,11 @@ pub enum Scope {
 
 /// When each current problem was first observed, in seconds since 1970.
 #[derive(Debug, Default)]
-pub struct Onsets(Mutex<BTreeMap<Scope, Observed>>);
+pub struct ConditionStartTimes(Mutex<BTreeMap<Scope, StartTimeByCondition>>);
 
-type Observed = BTreeMap<(u64, String, String), u64>;
+type StartTimeByCondition = BTreeMap<(u64, String, String), u64>;
 
-impl Onsets {
+impl ConditionStartTimes {
     /// Sets the start time of each condition, and forgets the scope's conditions that have ended.
     pub fn stamp(&self, scope: Scope, conditions: &mut [Condition]) {
         self.stamp_at(clock::unix().as_secs(), scope, conditions);
@@ -62,7 +62,7 @@ impl Onsets {
 }
 
 /// Returns the warning texts of `holdfast status`, and all conditions of this node.
-pub fn of_node(shared: &Shared, process: &Process) -> (Vec<String>, Vec<Condition>) {
+pub fn node_conditions(shared: &NodeHandles, process: &ProcessState) -> (Vec<String>, Vec<Condition>) {
     let config = shared.config.load();
     let mut all = warnings(shared, process);
     let texts = all.iter().map(|it| it.text.clone()).collect();
@@ -70,25 +70,25 @@ pub fn of_node(shared: &Shared, process: &Process) -> (Vec<String>, Vec<Conditio
         shared
             .members
             .iter()
-            .flat_map(|members| status::of_certificate(&config, members)),
+            .flat_map(|members| status::certificate_conditions(&config, members)),
     );
-    all.extend(of_radius(shared));
+    all.extend(radius_conditions(shared));
     all.iter_mut().for_each(|it| it.node = config.node.id.get());
-    all.extend(of_pools(shared));
+    all.extend(pool_conditions(shared));
     process.onsets.stamp(Scope::Node, &mut all);
     (texts, all)
 }
 
 /// Returns warnings if no supervisor or watch process would detect that this process has exited or frozen.
-pub fn of_supervision(process: &Process) -> impl Iterator<Item = Condition> + use<> {
-    let unwatched = health::unwatched(&process.pulses).map(|text| Code::Unwatched.with(text));
+pub fn supervision_conditions(process: &ProcessState) -> impl Iterator<Item = Condition> + use<> {
+    let unwatched = health::missing_watch_warning(&process.pulses).map(|text| Code::Unwatched.with(text));
     let unsupervised = process.unsupervised().map(|text| Code::Unsupervised.with(text));
     unsupervised.into_iter().chain(unwatched)
 }
 
 /// Returns the conditions of LACs, sites and pseudowires.
-pub fn of_links(
-    process: &Process,
+pub fn link_conditions(
+    process: &ProcessState,
     lacs: &[LacInfo],
     sites: &[SiteInfo],
     wires: &[EthernetInfo],
@@ -97,22 +97,30 @@ pub fn of_links(
         "" => String::new(),
         reason => format!(": {reason}"),
     };
-    let sites = sites.iter().filter(|site| !sites::is_reached(site)).map(|site| {
-        Code::SiteDown.about(
-            &site.name,
-            format!("site {} is down{}", site.name, because(&site.last_end)),
-        )
-    });
+    let sites = sites
+        .iter()
+        .filter(|site| !sites::is_connected(site))
+        .map(|site| {
+            Code::SiteDown.about(
+                &site.name,
+                format!("site {} is down{}", site.name, because(&site.last_end)),
+            )
+        });
     let wires = wires.iter().filter(|wire| !wire.is_up()).map(|wire| {
         let text = format!("pseudowire {} is down{}", wire.name, because(&wire.reason));
         Code::PseudowireDown.about(&wire.name, text)
     });
-    let mut all: Vec<_> = lacs.iter().filter_map(of_lac).chain(sites).chain(wires).collect();
+    let mut all: Vec<_> = lacs
+        .iter()
+        .filter_map(lac_loss_condition)
+        .chain(sites)
+        .chain(wires)
+        .collect();
     process.onsets.stamp(Scope::Links, &mut all);
     all
 }
 
-fn of_lac(lac: &LacInfo) -> Option<Condition> {
+fn lac_loss_condition(lac: &LacInfo) -> Option<Condition> {
     let (loss, lossy) = (lac.loss_percent?, lac.lossy_lines?);
     (loss >= LAC_LOSS_PERCENT && lossy >= LAC_LOSSY_LINES_MIN.max(lac.sessions / 10)).then(|| {
         let text = format!(
@@ -125,7 +133,7 @@ fn of_lac(lac: &LacInfo) -> Option<Condition> {
     })
 }
 
-fn warnings(shared: &Shared, process: &Process) -> Vec<Condition> {
+fn warnings(shared: &NodeHandles, process: &ProcessState) -> Vec<Condition> {
     let node = shared.config.load().node.id;
     let each = |code: Code, texts: Vec<String>| texts.into_iter().map(move |text| code.with(text));
     let when = |code: Code, text: Option<String>| text.map(|text| code.with(text));
@@ -136,9 +144,9 @@ fn warnings(shared: &Shared, process: &Process) -> Vec<Condition> {
     let is_full = shared.table.published().reserve_in_use();
     let full = "the disk of the data directory is full: new calls are refused; free some space";
     // Without a TUN interface, the TUN warning makes "no route to the core" redundant.
-    let is_new = |one: &Hindrance| process.has_tun || *one != Hindrance::NoWayToCore;
+    let is_new = |one: &ServiceProblem| process.has_tun || *one != ServiceProblem::NoWayToCore;
     let hindrances = process.hindrances(shared).into_iter().filter(is_new);
-    let hindrances = hindrances.filter(|one| !matches!(one, Hindrance::Unfit(_)));
+    let hindrances = hindrances.filter(|one| !matches!(one, ServiceProblem::Unfit(_)));
     (!process.has_tun)
         .then(|| Code::NoTun.with(&process.tun_text))
         .into_iter()
@@ -163,8 +171,8 @@ fn warnings(shared: &Shared, process: &Process) -> Vec<Condition> {
         ))
         .chain(each(Code::TrunkDown, pseudowires::warnings(shared)))
         .chain(each(Code::LineMeasurement, process.quality.warnings()))
-        .chain(of_supervision(process))
-        .chain(of_undecodable_rows(shared))
+        .chain(supervision_conditions(process))
+        .chain(undecodable_rows_condition(shared))
         .chain(crate::commands::netmasks::condition(shared))
         .chain(when(
             Code::UnknownNames,
@@ -173,7 +181,7 @@ fn warnings(shared: &Shared, process: &Process) -> Vec<Condition> {
         .collect()
 }
 
-fn of_undecodable_rows(shared: &Shared) -> Option<Condition> {
+fn undecodable_rows_condition(shared: &NodeHandles) -> Option<Condition> {
     let rows = shared.directory.undecodable().unserved() as u64;
     (rows > 0).then(|| Code::UndecodableRows.with(format!(
             "this node cannot decode {} of the session table, and does not serve the affected sessions; upgrade it \
@@ -181,7 +189,7 @@ fn of_undecodable_rows(shared: &Shared) -> Option<Condition> {
 human::count(rows, "row"))))
 }
 
-fn of_radius(shared: &Shared) -> impl Iterator<Item = Condition> {
+fn radius_conditions(shared: &NodeHandles) -> impl Iterator<Item = Condition> {
     let servers = shared.radius.servers().into_iter().map(radius_status);
     let down = servers.filter(|server| matches!(server.state.as_str(), "dead" | "on trial"));
     down.map(|server| {
@@ -193,7 +201,7 @@ fn of_radius(shared: &Shared) -> impl Iterator<Item = Condition> {
     })
 }
 
-fn of_pools(shared: &Shared) -> impl Iterator<Item = Condition> {
+fn pool_conditions(shared: &NodeHandles) -> impl Iterator<Item = Condition> {
     let (addresses, _, prefixes) = pools(shared);
     let addresses = addresses.into_iter().filter(|pool| !pool.draining);
     let addresses = addresses.map(|pool| (pool.name, "addresses", pool.in_use, pool.size));
@@ -221,8 +229,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_problem_keeps_its_start_while_its_text_changes_and_loses_it_when_it_ends() {
-        let onsets = Onsets::default();
+    fn start_time_survives_text_changes_and_resets_when_condition_ends() {
+        let onsets = ConditionStartTimes::default();
         let since = |now_s, scope, mut conditions: Vec<Condition>| {
             onsets.stamp_at(now_s, scope, &mut conditions);
             Vec::from_iter(conditions.iter().map(|it| it.since_unix_s))
@@ -239,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_few_bad_lines_are_not_a_problem_of_their_lac() {
+    fn a_few_lossy_lines_do_not_raise_a_lac_warning() {
         let lac = |sessions, lossy, loss| LacInfo {
             sessions,
             lossy_lines: Some(lossy),
@@ -253,7 +261,7 @@ mod tests {
             lac(100, 10, 1.0),
         ];
         assert_eq!(
-            found.map(|lac| of_lac(&lac).is_some()),
+            found.map(|lac| lac_loss_condition(&lac).is_some()),
             [false, false, false, true]
         );
     }

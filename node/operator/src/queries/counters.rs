@@ -2,8 +2,8 @@
 
 use holdfast_aaa::Filters;
 use holdfast_dataplane::DropReason;
-use holdfast_io::xdp::{Counted, OUTCOMES};
-use holdfast_runtime::table::Common;
+use holdfast_io::xdp::{OUTCOMES, OutcomeCounters};
+use holdfast_runtime::table::RuntimeHandles;
 use holdfast_telemetry::metrics::CounterRow;
 
 const UPLINK: &str = "Upstream IP packets (from subscribers) forwarded.";
@@ -14,14 +14,14 @@ const FAST_PATH: &str = "Packets seen by the XDP fast path, by outcome: \"fast\"
      handle the packet.";
 
 /// Returns all counters. The function is long because it is mostly a table.
-pub fn rows(common: &Common, filters: &Filters) -> Vec<CounterRow> {
+pub fn rows(common: &RuntimeHandles, filters: &Filters) -> Vec<CounterRow> {
     let mut rows = common.metrics.counters();
     rows.extend(holdfast_telemetry::logging::counters());
     rows.extend(filters.counters());
     if let Some(Ok(fast)) = common.dataplane.fast_path() {
-        rows.extend(of_fast_path(&fast.counted()));
+        rows.extend(fast_path_counters(&fast.counted()));
     }
-    rows.extend(of_trunks(common.dataplane.trunks()));
+    rows.extend(trunk_counters(common.dataplane.trunks()));
     for (shard, totals) in common.dataplane.totals().iter().enumerate() {
         let labels = |reason: Option<&str>| {
             let mut labels = vec![("shard", shard.to_string())];
@@ -123,7 +123,7 @@ pub fn rows(common: &Common, filters: &Filters) -> Vec<CounterRow> {
     rows
 }
 
-fn of_trunks(trunks: &holdfast_io::trunk::Trunks) -> [CounterRow; 3] {
+fn trunk_counters(trunks: &holdfast_io::trunk::Trunks) -> [CounterRow; 3] {
     [
         (
             "ethernet_fragmented_total",
@@ -148,7 +148,7 @@ fn of_trunks(trunks: &holdfast_io::trunk::Trunks) -> [CounterRow; 3] {
 
 /// Returns the fast path's outcome counters, and its traffic as the shard "kernel", so that a sum over all
 /// shards covers both paths.
-fn of_fast_path(counted: &Counted) -> Vec<CounterRow> {
+fn fast_path_counters(counted: &OutcomeCounters) -> Vec<CounterRow> {
     let shard = || ("shard", "kernel".to_owned());
     let drops = |reason: DropReason| {
         let labels = [shard(), ("reason", reason.name().to_owned())];

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_cluster::records::Reason;
-use holdfast_control::actors::context::Shared;
+use holdfast_control::actors::context::NodeHandles;
 use holdfast_dataplane::filter::FilterSet;
 use holdfast_lns::rows;
 use holdfast_management::api::{Diagnosis, DropCount, LineQuality, Problem, SessionInfo, Unserved};
@@ -16,13 +16,13 @@ use holdfast_management::support::disconnect_reasons;
 use holdfast_management::support::walled_garden::denies_by_default;
 use holdfast_ppp::Ncp;
 use holdfast_protocol::{SessionId, TunnelId};
-use holdfast_runtime::members::diagnostic_queries::{Observation, Question};
+use holdfast_runtime::members::diagnostic_queries::{DiagnosticQuery, SessionObservation};
 use holdfast_telemetry::names;
 use ipnet::IpNet;
 use tokio::time::{Instant, timeout_at};
 
 use super::local_diagnosis;
-use crate::backend::Process;
+use crate::backend::ProcessState;
 
 /// How long the other members may take to answer.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -34,14 +34,14 @@ const MEASURED_MAX: usize = 4;
 /// The replies of all nodes to one query.
 #[derive(Debug, Default)]
 pub(crate) struct Answers {
-    pub observations: Vec<Observation>,
+    pub observations: Vec<SessionObservation>,
     /// The members that were queried but did not reply.
     missing: BTreeSet<NodeId>,
     answered: BTreeSet<NodeId>,
 }
 
 /// Queries this node and all connected members.
-pub(crate) async fn ask_all(shared: &Arc<Shared>, question: &Question) -> Answers {
+pub(crate) async fn query_all_nodes(shared: &Arc<NodeHandles>, question: &DiagnosticQuery) -> Answers {
     let mut all = Answers::default();
     let deadline = Instant::now() + MEMBER_TIMEOUT;
     let others = shared.members.as_ref().map(|members| {
@@ -67,16 +67,23 @@ pub(crate) async fn ask_all(shared: &Arc<Shared>, question: &Question) -> Answer
 }
 
 /// Fills in [`SessionInfo::diagnosis`] of at most [`local_diagnosis::SESSIONS_MAX`] sessions.
-pub(crate) async fn add(shared: &Arc<Shared>, process: &Process, sessions: &mut [SessionInfo]) {
+pub(crate) async fn add_to_sessions(
+    shared: &Arc<NodeHandles>,
+    process: &ProcessState,
+    sessions: &mut [SessionInfo],
+) {
     if sessions.is_empty() {
         return;
     }
     let ids = |info: &SessionInfo| local_diagnosis::pack_ids(info.tunnel_id, info.session_id);
-    let question = Question {
+    let question = DiagnosticQuery {
         sessions: sessions.iter().map(ids).collect(),
-        ..Question::default()
+        ..DiagnosticQuery::default()
     };
-    let (answers, mut lines) = tokio::join!(ask_all(shared, &question), measure(shared, process, sessions));
+    let (answers, mut lines) = tokio::join!(
+        query_all_nodes(shared, &question),
+        measure(shared, process, sessions)
+    );
     for (info, ids) in sessions.iter_mut().zip(question.sessions) {
         let observed: Vec<_> = answers
             .observations
@@ -101,26 +108,30 @@ pub(crate) async fn add(shared: &Arc<Shared>, process: &Process, sessions: &mut 
         let own = TunnelId::new(info.tunnel_id).zip(SessionId::new(info.session_id));
         let facts = own.and_then(|(tunnel, session)| shared.directory.session(tunnel, session));
         diagnosis.is_ipcp_down =
-            info.address.is_some() && facts.is_some_and(|facts| !rows::has_open(&facts.row, Ncp::Ipcp));
+            info.address.is_some() && facts.is_some_and(|facts| !rows::is_ncp_open(&facts.row, Ncp::Ipcp));
         info.drops = diagnosis.dropped.iter().map(|count| count.packets).sum();
         info.diagnosis = Some(diagnosis);
     }
 }
 
 /// The loss and latency of the sessions' lines, by packed IDs.
-async fn measure(shared: &Shared, process: &Process, sessions: &[SessionInfo]) -> BTreeMap<u32, LineQuality> {
+async fn measure(
+    shared: &NodeHandles,
+    process: &ProcessState,
+    sessions: &[SessionInfo],
+) -> BTreeMap<u32, LineQuality> {
     let mut lines = BTreeMap::new();
     for info in sessions.iter().filter(|_| sessions.len() <= MEASURED_MAX) {
         if let Some(ids) = TunnelId::new(info.tunnel_id).zip(SessionId::new(info.session_id)) {
             let line = super::quality::of_session(shared, &process.quality, ids).await;
-            lines.extend(line.map(|line| (local_diagnosis::packed(ids), line)));
+            lines.extend(line.map(|line| (local_diagnosis::pack_session_ids(ids), line)));
         }
     }
     lines
 }
 
-fn merged(info: &SessionInfo, observed: &[&Observation]) -> Diagnosis {
-    let most = |of: fn(&Observation) -> u32| observed.iter().map(|one| of(one)).max().unwrap_or(0);
+fn merged(info: &SessionInfo, observed: &[&SessionObservation]) -> Diagnosis {
+    let most = |of: fn(&SessionObservation) -> u32| observed.iter().map(|one| of(one)).max().unwrap_or(0);
     let phase = observed
         .iter()
         .map(|one| one.phase.as_str())
@@ -152,14 +163,14 @@ fn merged(info: &SessionInfo, observed: &[&Observation]) -> Diagnosis {
 fn problem(reason: &Reason) -> Problem {
     Problem {
         cause: disconnect_reasons::cause(reason.why(), &reason.detail),
-        side_text: disconnect_reasons::place(reason.why()).to_owned(),
+        side_text: disconnect_reasons::fault_location_text(reason.why()).to_owned(),
         remedy: disconnect_reasons::remedy(reason.why(), &reason.detail).to_owned(),
     }
 }
 
 /// Sums the nodes' drop counters by reason. `total` is the count that they reported earlier, without reasons.
 /// Any excess is listed as "unknown".
-fn dropped(total: u64, observed: &[&Observation]) -> Vec<DropCount> {
+fn dropped(total: u64, observed: &[&SessionObservation]) -> Vec<DropCount> {
     let mut by_reason: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
     for drops in observed.iter().flat_map(|one| &one.drops) {
         let (packets, ago) = by_reason.entry(&drops.reason).or_insert((0, u64::MAX));
@@ -184,7 +195,7 @@ fn dropped(total: u64, observed: &[&Observation]) -> Vec<DropCount> {
     all
 }
 
-fn examine_filters(process: &Process, info: &SessionInfo, diagnosis: &mut Diagnosis) {
+fn examine_filters(process: &ProcessState, info: &SessionInfo, diagnosis: &mut Diagnosis) {
     let filters = match process.filters.load().set(&info.filters, &info.filter_rules) {
         Ok(FilterSet::Filters(filters)) => filters,
         Ok(FilterSet::Closed) => return,
@@ -211,24 +222,24 @@ fn examine_filters(process: &Process, info: &SessionInfo, diagnosis: &mut Diagno
 
 #[cfg(test)]
 mod tests {
-    use holdfast_aaa::radius::Unverified;
-    use holdfast_aaa::radius::client::Discarded;
+    use holdfast_aaa::radius::VerifyError;
+    use holdfast_aaa::radius::client::DiscardedReply;
     use holdfast_cluster::records::Why;
     use holdfast_lns::reason;
     use holdfast_runtime::members::diagnostic_queries::Drops;
-    use holdfast_runtime::radius_sockets::NoAnswer;
+    use holdfast_runtime::radius_sockets::RadiusFailure;
 
     use super::*;
 
     #[test]
-    fn drops_are_summed_over_nodes_and_none_goes_missing() {
-        let at_node = |reason: &str, packets, last_seconds_ago| Observation {
+    fn drops_are_summed_over_nodes_and_the_remainder_is_unknown() {
+        let at_node = |reason: &str, packets, last_seconds_ago| SessionObservation {
             drops: vec![Drops {
                 reason: reason.to_owned(),
                 packets,
                 last_seconds_ago,
             }],
-            ..Observation::default()
+            ..SessionObservation::default()
         };
         let all = dropped(
             10,
@@ -253,26 +264,26 @@ mod tests {
     }
 
     #[test]
-    fn discarded_radius_answers_are_not_called_a_timeout() {
+    fn discarded_radius_replies_are_not_reported_as_a_timeout() {
         for (why, cause, remedy) in [
             (
-                Unverified::MessageAuthenticatorMissing,
+                VerifyError::MessageAuthenticatorMissing,
                 "discarded as unsigned",
                 "require_message_authenticator",
             ),
             (
-                Unverified::Authenticator,
+                VerifyError::Authenticator,
                 "discarded as wrongly signed",
                 "same secret",
             ),
             (
-                Unverified::MessageAuthenticator,
+                VerifyError::MessageAuthenticator,
                 "discarded as wrongly signed",
                 "same secret",
             ),
         ] {
             let server = ([192, 0, 2, 1], 1812).into();
-            let detail = NoAnswer::Discarded(Discarded { server, why }).to_string();
+            let detail = RadiusFailure::Discarded(DiscardedReply { server, why }).to_string();
             let said = problem(&reason::of(Why::RadiusSilent, detail));
             assert!(
                 said.cause.contains(cause) && !said.cause.contains("no RADIUS server"),

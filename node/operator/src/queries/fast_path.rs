@@ -4,18 +4,18 @@
 use std::cmp::Reverse;
 
 use holdfast_io::Dataplane;
-use holdfast_io::xdp::{Counted, OUTCOMES};
+use holdfast_io::xdp::{OUTCOMES, OutcomeCounters};
 use holdfast_management::api::FastPathStatus;
-use holdfast_runtime::keeper::{Deposit, Prospect};
+use holdfast_runtime::keeper::{Deposit, LingerStatus};
 
 /// The outcomes that are not reasons for using the slow path: the packet was forwarded, was not addressed to
 /// us, or was dropped.
-const NO_REASONS: [&str; 4] = ["fast", "not_ours", "rate_up", "rate_down"];
+const NON_SLOW_PATH_OUTCOMES: [&str; 4] = ["fast", "not_ours", "rate_up", "rate_down"];
 /// The number of reasons that fit in the line of `holdfast status`.
 const REASONS_SHOWN: usize = 3;
 
 /// Builds the fast path's status. Returns `None` if the fast path is not enabled.
-pub fn tell(dataplane: &Dataplane, deposit: Option<&Deposit>) -> Option<FastPathStatus> {
+pub fn build_status(dataplane: &Dataplane, deposit: Option<&Deposit>) -> Option<FastPathStatus> {
     let off = |why: String| FastPathStatus {
         text: format!("off: {why}"),
         ..FastPathStatus::default()
@@ -43,8 +43,8 @@ pub fn tell(dataplane: &Dataplane, deposit: Option<&Deposit>) -> Option<FastPath
     Some(FastPathStatus {
         keeper: prospect.to_string(),
         linger_s: match prospect {
-            Prospect::GoesOn(time) => time.as_secs(),
-            Prospect::Idle | Prospect::Ends(_) => 0,
+            LingerStatus::GoesOn(time) => time.as_secs(),
+            LingerStatus::Idle | LingerStatus::Ends(_) => 0,
         },
         interfaces: standing.cards,
         on,
@@ -56,14 +56,14 @@ pub fn tell(dataplane: &Dataplane, deposit: Option<&Deposit>) -> Option<FastPath
 }
 
 /// Formats the most frequent reasons for using the slow path, as a suffix for the status line.
-fn reasons(counted: &Counted) -> String {
+fn reasons(counted: &OutcomeCounters) -> String {
     let all = OUTCOMES.iter().zip(&counted.outcomes);
     let mut all: Vec<_> = all
-        .filter(|(name, packets)| **packets > 0 && !NO_REASONS.contains(name))
+        .filter(|(name, packets)| **packets > 0 && !NON_SLOW_PATH_OUTCOMES.contains(name))
         .collect();
     all.sort_by_key(|(_, packets)| Reverse(**packets));
     let shown = all.iter().take(REASONS_SHOWN);
-    let shown = shown.map(|(name, packets)| format!("{} {packets}", in_words(name)));
+    let shown = shown.map(|(name, packets)| format!("{} {packets}", describe_outcome(name)));
     let shown: Vec<_> = shown.collect();
     match shown.is_empty() {
         true => String::new(),
@@ -72,7 +72,7 @@ fn reasons(counted: &Counted) -> String {
 }
 
 /// Describes an outcome for `holdfast status`. Metrics use the raw label.
-fn in_words(outcome: &str) -> &str {
+fn describe_outcome(outcome: &str) -> &str {
     match outcome {
         "form" => "L2TP control or header options",
         "no_session" => "no fast-path session",
@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn the_most_frequent_reasons_are_named() {
-        assert_eq!(reasons(&Counted::default()), "");
+        assert_eq!(reasons(&OutcomeCounters::default()), "");
         let packets = |outcome| match outcome {
             "fast" | "not_ours" | "rate_up" => 1000,
             "ppp" => 7,
@@ -115,9 +115,9 @@ mod tests {
             "size" => 8,
             _ => 1,
         };
-        let counted = Counted {
+        let counted = OutcomeCounters {
             outcomes: OUTCOMES.map(packets).into(),
-            ..Counted::default()
+            ..OutcomeCounters::default()
         };
         assert_eq!(
             reasons(&counted),
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_share_is_rounded_down_and_none_of_nothing() {
+    fn percentage_is_rounded_down_and_is_zero_without_packets() {
         assert_eq!([percent(0, 0), percent(999, 1), percent(1, 0)], [0, 99, 100]);
         assert_eq!(percent(u64::MAX, u64::MAX), 50);
     }

@@ -1,15 +1,15 @@
 //! Describes the IPsec state of this node and of its tunnels, for `status`, `tunnels` and `why`.
 
-use holdfast_control::actors::context::Shared;
+use holdfast_control::actors::context::NodeHandles;
 use holdfast_dataplane::ipsec::{Mode, Protection};
-use holdfast_io::ipsec::{View, has_ike_daemon};
+use holdfast_io::ipsec::{IpsecSnapshot, has_ike_daemon};
 use holdfast_management::api::{IpsecStatus, TunnelIpsec};
 use holdfast_protocol::TunnelId;
 use holdfast_runtime::table::forwarding::ipsec_holder::HOLDER_GROUP;
 use holdfast_runtime::table::indexes::directory::TunnelFacts;
 
 /// Returns this node's IPsec status, or `None` if neither the configuration nor a tunnel uses IPsec.
-pub fn status(shared: &Shared) -> Option<IpsecStatus> {
+pub fn status(shared: &NodeHandles) -> Option<IpsecStatus> {
     let (config, view) = (shared.config.load(), shared.ipsec.view());
     let tunnels = [Mode::Transport, Mode::Routed]
         .map(|mode| shared.directory.ipsec_tunnels(mode))
@@ -34,7 +34,7 @@ pub fn status(shared: &Shared) -> Option<IpsecStatus> {
 }
 
 /// Returns the problems that prevent this node from serving peers with IPsec.
-pub fn warnings(shared: &Shared) -> Vec<String> {
+pub fn warnings(shared: &NodeHandles) -> Vec<String> {
     let config = shared.config.load();
     if config.is_witness() {
         return Vec::new();
@@ -48,11 +48,16 @@ pub fn warnings(shared: &Shared) -> Vec<String> {
 }
 
 /// A tunnel's IPsec state on this node. `None` for a plain tunnel.
-pub fn of_tunnel(shared: &Shared, id: TunnelId) -> Option<TunnelIpsec> {
+pub fn of_tunnel(shared: &NodeHandles, id: TunnelId) -> Option<TunnelIpsec> {
     describe(shared, &shared.ipsec.view(), id, &shared.directory.tunnel(id)?)
 }
 
-fn describe(shared: &Shared, view: &View, id: TunnelId, tunnel: &TunnelFacts) -> Option<TunnelIpsec> {
+fn describe(
+    shared: &NodeHandles,
+    view: &IpsecSnapshot,
+    id: TunnelId,
+    tunnel: &TunnelFacts,
+) -> Option<TunnelIpsec> {
     let protection = match tunnel.initiator {
         holdfast_cluster::Initiator::Local => tunnel.ipsec.into(),
         holdfast_cluster::Initiator::Peer => view.rules.protection(tunnel.ipsec, tunnel.local, tunnel.peer),

@@ -6,14 +6,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_control::actors::context::Shared;
+use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_lns::rows::session_kind::is_connecting;
 use holdfast_lns::session::Progress;
-use holdfast_management::support::{Identity, Who};
+use holdfast_management::support::{CallIdentity, SubscriberQuery};
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
-use holdfast_runtime::members::diagnostic_queries::{Answer, Drops, Observation, Question, Unserved};
-use holdfast_runtime::messages::{SessionOrder, TunnelOrder};
+use holdfast_runtime::members::diagnostic_queries::{
+    DiagnosticQuery, DiagnosticReply, Drops, SessionObservation, Unserved,
+};
+use holdfast_runtime::messages::{SessionCommand, TunnelCommand};
 use holdfast_runtime::peers::Frame;
 use tokio::sync::oneshot;
 use tokio::task::{JoinSet, spawn_blocking};
@@ -26,7 +28,7 @@ pub(crate) const SESSIONS_MAX: usize = 20;
 const CALLS_ASKED_MAX: usize = 10_000;
 const CALLS_REPORTED_MAX: usize = 100;
 /// The maximum number of concurrent queries from other members.
-const ANSWERING_MAX: usize = 16;
+const CONCURRENT_QUERIES_MAX: usize = 16;
 /// How long actors may take to answer.
 const ACTOR_TIMEOUT: Duration = Duration::from_secs(1);
 /// A control message that stays unacknowledged for this long is overdue, and not merely in flight.
@@ -35,7 +37,7 @@ const ACKNOWLEDGEMENT_TIMEOUT: Duration = Duration::from_millis(700);
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Packs a tunnel ID and a session ID into the 32-bit form that queries use.
-pub(crate) fn packed((tunnel, session): SessionIds) -> u32 {
+pub(crate) fn pack_session_ids((tunnel, session): SessionIds) -> u32 {
     pack_ids(tunnel.get(), session.get())
 }
 
@@ -43,12 +45,12 @@ pub(crate) fn pack_ids(tunnel: u16, session: u16) -> u32 {
     u32::from(tunnel) << 16 | u32::from(session)
 }
 
-pub(crate) fn unpacked(ids: u32) -> Option<SessionIds> {
+pub(crate) fn unpack_ids(ids: u32) -> Option<SessionIds> {
     TunnelId::new((ids >> 16) as u16).zip(SessionId::new(ids as u16))
 }
 
 /// Handles the queries of other members. Spawn it as a task.
-pub async fn serve(shared: Arc<Shared>) {
+pub async fn serve(shared: Arc<NodeHandles>) {
     let inbox = shared
         .members
         .as_ref()
@@ -56,7 +58,7 @@ pub async fn serve(shared: Arc<Shared>) {
     let Some(mut inbox) = inbox else { return };
     let mut answering = JoinSet::new();
     while let Some((from, number, question)) = inbox.recv().await {
-        if answering.len() >= ANSWERING_MAX {
+        if answering.len() >= CONCURRENT_QUERIES_MAX {
             answering.join_next().await;
         }
         let shared = shared.clone();
@@ -71,7 +73,7 @@ pub async fn serve(shared: Arc<Shared>) {
 
 /// Periodically samples the drop counters of all sessions, to determine the time of the last drop. Spawn it
 /// as a task.
-pub async fn sample_drops(shared: Arc<Shared>) {
+pub async fn sample_drops(shared: Arc<NodeHandles>) {
     loop {
         sleep(SAMPLE_INTERVAL).await;
         let shared = shared.clone();
@@ -91,24 +93,24 @@ pub async fn sample_drops(shared: Arc<Shared>) {
 }
 
 /// Returns this node's reply to a query.
-pub(crate) async fn answer(shared: &Arc<Shared>, question: &Question) -> Answer {
+pub(crate) async fn answer(shared: &Arc<NodeHandles>, question: &DiagnosticQuery) -> DiagnosticReply {
     let sessions = match question.who.parse() {
-        Ok(who) => connecting_as(shared, &who).await,
+        Ok(who) => find_connecting_calls(shared, &who).await,
         Err(_) => {
             let asked = question.sessions.iter().take(SESSIONS_MAX);
             observe(
                 shared,
-                &asked.filter_map(|ids| unpacked(*ids)).collect::<Vec<_>>(),
+                &asked.filter_map(|ids| unpack_ids(*ids)).collect::<Vec<_>>(),
             )
             .await
         }
     };
-    Answer { sessions }
+    DiagnosticReply { sessions }
 }
 
 /// Returns this node's calls in setup whose user name matches, best match first. The actors are queried,
 /// because the table stores the name only at the end of the setup.
-async fn connecting_as(shared: &Arc<Shared>, who: &Who) -> Vec<Observation> {
+async fn find_connecting_calls(shared: &Arc<NodeHandles>, who: &SubscriberQuery) -> Vec<SessionObservation> {
     let node = shared.clone();
     let select = move || {
         let is_ours = |tunnel| node.table.published().owns(tunnel);
@@ -119,16 +121,16 @@ async fn connecting_as(shared: &Arc<Shared>, who: &Who) -> Vec<Observation> {
     let calls = spawn_blocking(select).await.unwrap_or_default();
     let calls = progress(shared, calls.into_iter().map(|(ids, _)| ids).collect()).await;
     let matching = calls.into_iter().filter_map(|(ids, Progress { user, .. })| {
-        let quality = who.matches(&Identity {
+        let quality = who.matches(&CallIdentity {
             user: &user,
-            ..Identity::default()
+            ..CallIdentity::default()
         })?;
         Some((
             quality,
-            Observation {
-                session: packed(ids),
+            SessionObservation {
+                session: pack_session_ids(ids),
                 user,
-                ..Observation::default()
+                ..SessionObservation::default()
             },
         ))
     });
@@ -141,7 +143,7 @@ async fn connecting_as(shared: &Arc<Shared>, who: &Who) -> Vec<Observation> {
         .collect()
 }
 
-async fn observe(shared: &Shared, sessions: &[SessionIds]) -> Vec<Observation> {
+async fn observe(shared: &NodeHandles, sessions: &[SessionIds]) -> Vec<SessionObservation> {
     let directory = &shared.directory;
     let is_ours = |tunnel: &TunnelId| shared.table.published().owns(*tunnel);
     let is_pending = |ids: &SessionIds| {
@@ -171,8 +173,8 @@ async fn observe(shared: &Shared, sessions: &[SessionIds]) -> Vec<Observation> {
         let undecodable = legs
             .clone()
             .find_map(|leg| directory.undecodable().of_session(leg));
-        Observation {
-            session: packed(*ids),
+        SessionObservation {
+            session: pack_session_ids(*ids),
             unserved: undecodable.map(|what| Unserved {
                 node: shared.table.published().me().get(),
                 undecodable: what.to_string(),
@@ -192,7 +194,7 @@ async fn observe(shared: &Shared, sessions: &[SessionIds]) -> Vec<Observation> {
 }
 
 /// Samples a session's drop counters.
-fn drops(shared: &Shared, (tunnel, session): SessionIds) -> Vec<Drops> {
+fn drops(shared: &NodeHandles, (tunnel, session): SessionIds) -> Vec<Drops> {
     let Some(facts) = shared.directory.session(tunnel, session) else {
         return Vec::new();
     };
@@ -211,7 +213,7 @@ fn drops(shared: &Shared, (tunnel, session): SessionIds) -> Vec<Drops> {
 }
 
 /// Whether a packet for the subscriber would have to wait for the rate limit now.
-fn is_shaped(shared: &Shared, (tunnel, session): SessionIds) -> bool {
+fn is_shaped(shared: &NodeHandles, (tunnel, session): SessionIds) -> bool {
     shared.directory.session(tunnel, session).is_some_and(|facts| {
         let rate = facts
             .shared
@@ -221,9 +223,9 @@ fn is_shaped(shared: &Shared, (tunnel, session): SessionIds) -> bool {
     })
 }
 
-async fn progress(shared: &Shared, sessions: Vec<SessionIds>) -> BTreeMap<SessionIds, Progress> {
+async fn progress(shared: &NodeHandles, sessions: Vec<SessionIds>) -> BTreeMap<SessionIds, Progress> {
     let ask = |(tunnel, session), answer| {
-        let order = SessionOrder::Describe(answer);
+        let order = SessionCommand::Describe(answer);
         shared.engine.order_session((tunnel, session), order);
     };
     ask_actors(sessions, ask).await
@@ -231,9 +233,9 @@ async fn progress(shared: &Shared, sessions: Vec<SessionIds>) -> BTreeMap<Sessio
 
 /// Returns the number of unacknowledged control messages for each tunnel whose peer is late in acknowledging
 /// them.
-async fn overdue(shared: &Shared, tunnels: BTreeSet<TunnelId>) -> BTreeMap<TunnelId, u16> {
+async fn overdue(shared: &NodeHandles, tunnels: BTreeSet<TunnelId>) -> BTreeMap<TunnelId, u16> {
     let ask = |tunnel, answer| {
-        let order = TunnelOrder::Describe(answer);
+        let order = TunnelCommand::Describe(answer);
         shared.engine.order_tunnel(tunnel, order);
     };
     let mut before = ask_actors(tunnels.into_iter().collect(), ask).await;

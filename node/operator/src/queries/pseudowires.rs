@@ -3,18 +3,18 @@
 use holdfast_cluster::NodeId;
 use holdfast_cluster::records::{Reason, Why};
 use holdfast_config::{Config, PseudowireConfig, Signalling};
-use holdfast_control::actors::context::Shared;
-use holdfast_control::engine::pseudowires::{carrier, hindrance};
+use holdfast_control::actors::context::NodeHandles;
+use holdfast_control::engine::pseudowires::{blocking_reason, carrying_tunnel};
 use holdfast_management::api::EthernetInfo;
 use holdfast_management::support::disconnect_reasons;
 use holdfast_protocol::SessionIds;
-use holdfast_runtime::accounting::Checkpoint;
+use holdfast_runtime::accounting::CounterCheckpoint;
 use holdfast_runtime::table::indexes::directory::SessionFacts;
 use holdfast_runtime::table::indexes::pseudowires::{CircuitStatus, TrunkFaults};
 use holdfast_telemetry::names;
 
 /// Returns the status of all pseudowires, in the order of the configuration.
-pub fn all(shared: &Shared, checkpoint: &Checkpoint, elapsed_ms: u64) -> Vec<EthernetInfo> {
+pub fn all(shared: &NodeHandles, checkpoint: &CounterCheckpoint, elapsed_ms: u64) -> Vec<EthernetInfo> {
     let config = shared.config.load();
     config
         .pseudowires
@@ -24,7 +24,7 @@ pub fn all(shared: &Shared, checkpoint: &Checkpoint, elapsed_ms: u64) -> Vec<Eth
 }
 
 /// The trunks that this node cannot use, for `holdfast status`.
-pub fn warnings(shared: &Shared) -> Vec<String> {
+pub fn warnings(shared: &NodeHandles) -> Vec<String> {
     let view = shared.directory.circuits().trunks().unwrap_or_default();
     let faults = view
         .own
@@ -40,8 +40,8 @@ pub fn warnings(shared: &Shared) -> Vec<String> {
 
 /// Returns the status of one pseudowire.
 pub fn info(
-    shared: &Shared,
-    checkpoint: &Checkpoint,
+    shared: &NodeHandles,
+    checkpoint: &CounterCheckpoint,
     config: &Config,
     wire: &PseudowireConfig,
     elapsed_ms: u64,
@@ -57,7 +57,7 @@ pub fn info(
         _ if shared.members.as_ref().is_some_and(|members| members.is_lonely()) => {
             Some("this node is not part of a quorum".to_owned())
         }
-        Some((ids, facts)) => why_silent(shared, wire, *ids, facts),
+        Some((ids, facts)) => why_not_forwarding(shared, wire, *ids, facts),
         None => Some(why_closed(shared, config, wire, &status)),
     };
     let mut info = EthernetInfo {
@@ -93,8 +93,8 @@ pub fn info(
 }
 
 /// Returns the reason why an open session carries no frames, or `None` if it works.
-fn why_silent(
-    shared: &Shared,
+fn why_not_forwarding(
+    shared: &NodeHandles,
     wire: &PseudowireConfig,
     (tunnel, _): SessionIds,
     facts: &SessionFacts,
@@ -107,7 +107,7 @@ fn why_silent(
     trunk_fault(shared, wire, owner).or_else(of_peer)
 }
 
-fn trunk_fault(shared: &Shared, wire: &PseudowireConfig, node: NodeId) -> Option<String> {
+fn trunk_fault(shared: &NodeHandles, wire: &PseudowireConfig, node: NodeId) -> Option<String> {
     let (view, attachment) = (shared.directory.circuits().trunks()?, wire.attachment());
     let faults = if node == shared.table.published().me() {
         &view.own
@@ -122,8 +122,13 @@ fn trunk_fault(shared: &Shared, wire: &PseudowireConfig, node: NodeId) -> Option
 }
 
 /// Why a pseudowire has no open session.
-fn why_closed(shared: &Shared, config: &Config, wire: &PseudowireConfig, status: &CircuitStatus) -> String {
-    if let Some(why) = hindrance(&shared.engine, config, wire) {
+fn why_closed(
+    shared: &NodeHandles,
+    config: &Config,
+    wire: &PseudowireConfig,
+    status: &CircuitStatus,
+) -> String {
+    if let Some(why) = blocking_reason(&shared.engine, config, wire) {
         return why.to_owned();
     }
     let unreached = wire
@@ -134,7 +139,7 @@ fn why_closed(shared: &Shared, config: &Config, wire: &PseudowireConfig, status:
         Signalling::Answer => ("waiting for the peer to call", status.last_end.clone()),
         Signalling::Static | Signalling::Keyed => ("the session is being created", None),
         Signalling::Dial if unreached.is_some() => ("no control connection", unreached),
-        Signalling::Dial if carrier(&shared.engine, config, wire).is_none() => {
+        Signalling::Dial if carrying_tunnel(&shared.engine, config, wire).is_none() => {
             ("no control connection", status.last_end.clone())
         }
         Signalling::Dial => ("dialling", status.last_end.clone()),

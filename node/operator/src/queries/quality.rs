@@ -7,25 +7,25 @@ use std::sync::Arc;
 
 use holdfast_cluster::Initiator;
 use holdfast_cluster::records::TunnelState;
-use holdfast_control::actors::context::Shared;
+use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_management::api::{
-    ApiError, EchoQuirk, ErrorCode, LacInfo, LineQuality, Measurement, SeriesReport, Subject, Target,
+    ApiError, EchoQuirk, ErrorCode, LacInfo, LineQuality, Measurement, SeriesReport, SeriesSubject, Target,
     Trouble, WorstLine,
 };
 use holdfast_monitoring::http::exposition::Exposition;
 use holdfast_monitoring::quality::episodes::{self, Episode};
-use holdfast_monitoring::quality::{Bin, Found, Key, Quality, Range, Series, Width, of_line};
+use holdfast_monitoring::quality::{Bin, BinWidth, Key, Quality, QueryResult, Range, Series, of_line};
 use holdfast_protocol::{SessionIds, TunnelId};
 use holdfast_telemetry::names;
 use tokio::task::JoinSet;
 
-use super::local_diagnosis::{packed, unpacked};
+use super::local_diagnosis::{pack_session_ids, unpack_ids};
 
 /// The time window of the "recent" values: the bins that start within this many seconds.
 const RECENT_S: u64 = 300;
 /// The time window that `why` examines.
-const WHY_S: u64 = 25 * 3_600;
+const WHY_WINDOW_S: u64 = 25 * 3_600;
 /// The maximum number of a user's series that are joined into one. More series mean that many lines share the
 /// login, and such lines are never joined.
 const JOINED_MAX: usize = 8;
@@ -47,14 +47,14 @@ struct Lac {
 
 /// The series of a line or a LAC.
 pub async fn series(
-    shared: &Shared,
+    shared: &NodeHandles,
     quality: &Arc<Quality>,
-    of: Subject,
+    of: SeriesSubject,
     seconds: u64,
 ) -> Result<SeriesReport, ApiError> {
     let width = quality.width_for(seconds);
     let (series, found) = match of {
-        Subject::Session(id) => {
+        SeriesSubject::Session(id) => {
             let facts = match id {
                 Target::Session(tunnel, session) => shared.directory.session(tunnel, session),
                 Target::Tunnel(_) => None,
@@ -65,7 +65,7 @@ pub async fn series(
                     format!("session {id} does not exist; see \"holdfast sessions\""),
                 )
             };
-            line(
+            query_joined_series(
                 quality,
                 Key::of_session(&facts.ok_or_else(missing)?.row),
                 width,
@@ -73,13 +73,17 @@ pub async fn series(
             )
             .await
         }
-        Subject::Lac(name) => one(quality, lac(shared, &name)?.0, width, seconds).await,
-        Subject::Line { user, line: id } => {
+        SeriesSubject::Lac(name) => {
+            query_one_series(quality, resolve_lac(shared, &name)?.0, width, seconds).await
+        }
+        SeriesSubject::Line { user, line: id } => {
             let user = names::bytes(&user);
             match id {
-                Some(id) => one(quality, Key::of_line(&user, &names::bytes(&id)), width, seconds).await,
+                Some(id) => {
+                    query_one_series(quality, Key::of_line(&user, &names::bytes(&id)), width, seconds).await
+                }
                 None => {
-                    line(
+                    query_joined_series(
                         quality,
                         last_measured(quality, &user, width, seconds).await?,
                         width,
@@ -95,7 +99,7 @@ pub async fn series(
 
 /// Returns the line quality of a session for `why`, or `None` if nothing has been recorded.
 pub async fn of_session(
-    shared: &Shared,
+    shared: &NodeHandles,
     quality: &Arc<Quality>,
     (tunnel, session): SessionIds,
 ) -> Option<LineQuality> {
@@ -105,8 +109,8 @@ pub async fn of_session(
         .tunnel(tunnel)
         .map(|facts| Key::of_lac(facts.peer.ip(), &facts.host_name))?;
     let ((line, _), (lac, _)) = tokio::join!(
-        line(quality, key, Width::Fine, WHY_S),
-        one(quality, lac, Width::Fine, WHY_S)
+        query_joined_series(quality, key, BinWidth::Fine, WHY_WINDOW_S),
+        query_one_series(quality, lac, BinWidth::Fine, WHY_WINDOW_S)
     );
     let now = clock::unix().as_secs();
     let (delay, usual_latency_us) = episodes::delay(&line, &lac, now).unzip();
@@ -119,11 +123,17 @@ pub async fn of_session(
 }
 
 /// The sessions of a LAC with the highest loss and latency among those that this node probes.
-pub fn worst_here(shared: &Shared, name: &str) -> Result<Vec<RankedLine>, ApiError> {
-    let (tunnels, mut lines) = (lac(shared, name)?.1, Vec::new());
+pub fn worst_local_lines(shared: &NodeHandles, name: &str) -> Result<Vec<RankedLine>, ApiError> {
+    let (tunnels, mut lines) = (resolve_lac(shared, name)?.1, Vec::new());
     shared.directory.for_each_session(|ids, facts| {
         if tunnels.contains(&ids.0) {
-            lines.extend(facts.shared.meter.trend().map(|rank| (rank, packed(ids))));
+            lines.extend(
+                facts
+                    .shared
+                    .meter
+                    .trend()
+                    .map(|rank| (rank, pack_session_ids(ids))),
+            );
         }
     });
     if lines.len() > WORST_MAX {
@@ -135,21 +145,26 @@ pub fn worst_here(shared: &Shared, name: &str) -> Result<Vec<RankedLine>, ApiErr
 
 /// Selects the worst of the lines that the members have reported, and adds the same measurements that `why`
 /// shows.
-pub async fn worst(shared: &Shared, quality: &Arc<Quality>, mut named: Vec<RankedLine>) -> Vec<WorstLine> {
+pub async fn worst(
+    shared: &NodeHandles,
+    quality: &Arc<Quality>,
+    mut named: Vec<RankedLine>,
+) -> Vec<WorstLine> {
     named.sort_unstable_by_key(|line| Reverse(*line));
     let (mut seen, mut reads) = (BTreeSet::new(), JoinSet::new());
     named.retain(|(_, ids)| seen.insert(*ids));
     for (tunnel, session) in named
         .into_iter()
         .take(WORST_MAX)
-        .filter_map(|(_, ids)| unpacked(ids))
+        .filter_map(|(_, ids)| unpack_ids(ids))
     {
         let Some(facts) = shared.directory.session(tunnel, session) else {
             continue;
         };
         let (quality, row) = (quality.clone(), facts.row);
         reads.spawn(async move {
-            let (series, _) = one(&quality, Key::of_session(&row), Width::Fine, RECENT_S).await;
+            let (series, _) =
+                query_one_series(&quality, Key::of_session(&row), BinWidth::Fine, RECENT_S).await;
             WorstLine {
                 tunnel_id: tunnel.get(),
                 session_id: session.get(),
@@ -172,7 +187,7 @@ pub async fn worst(shared: &Shared, quality: &Arc<Quality>, mut named: Vec<Ranke
 /// Returns the series of a user, and whether some were omitted because of the limit.
 pub async fn export(quality: &Arc<Quality>, user: &[u8]) -> (Vec<SeriesReport>, bool) {
     let (mut reports, mut has_more) = (Vec::new(), false);
-    for width in [Width::Fine, Width::Hour] {
+    for width in [BinWidth::Fine, BinWidth::Hour] {
         let range = Range {
             keys: Key::of_user(user),
             most: EXPORTED_MAX + 1,
@@ -190,13 +205,13 @@ pub async fn export(quality: &Arc<Quality>, user: &[u8]) -> (Vec<SeriesReport>, 
 }
 
 /// Returns the connected LACs with their recent measurements.
-pub async fn lacs(shared: &Shared, quality: &Arc<Quality>) -> Vec<LacInfo> {
+pub async fn lacs(shared: &NodeHandles, quality: &Arc<Quality>) -> Vec<LacInfo> {
     let range = Range {
         keys: Key::LACS,
         most: u16::MAX.into(),
     };
     let (found, now) = (
-        quality.query(range, Width::Fine, RECENT_S).await,
+        quality.query(range, BinWidth::Fine, RECENT_S).await,
         clock::unix().as_secs(),
     );
     let mut sessions = BTreeMap::<TunnelId, u64>::new();
@@ -233,7 +248,7 @@ pub async fn lacs(shared: &Shared, quality: &Arc<Quality>) -> Vec<LacInfo> {
 
 /// Adds the per-LAC metrics. Each node reports only what it has forwarded and measured. Every LAC profile has
 /// its series even before it has traffic.
-pub fn metrics(out: &mut Exposition, shared: &Shared, quality: &Quality) {
+pub fn metrics(out: &mut Exposition, shared: &NodeHandles, quality: &Quality) {
     let mut all = quality.totals();
     for lac in &shared.config.load().lacs {
         all.entry(lac.name.as_str().into()).or_default();
@@ -294,12 +309,22 @@ pub fn metrics(out: &mut Exposition, shared: &Shared, quality: &Quality) {
     );
 }
 
-async fn one(quality: &Arc<Quality>, key: Key, width: Width, seconds: u64) -> (Series, Found) {
+async fn query_one_series(
+    quality: &Arc<Quality>,
+    key: Key,
+    width: BinWidth,
+    seconds: u64,
+) -> (Series, QueryResult) {
     let mut found = quality.query(Range::one(key), width, seconds).await;
     (found.series.remove(&key).unwrap_or_default(), found)
 }
 
-async fn line(quality: &Arc<Quality>, key: Key, width: Width, seconds: u64) -> (Series, Found) {
+async fn query_joined_series(
+    quality: &Arc<Quality>,
+    key: Key,
+    width: BinWidth,
+    seconds: u64,
+) -> (Series, QueryResult) {
     let range = Range {
         keys: key.siblings(),
         most: JOINED_MAX + 1,
@@ -307,7 +332,7 @@ async fn line(quality: &Arc<Quality>, key: Key, width: Width, seconds: u64) -> (
     let found = quality.query(range, width, seconds).await;
     // Sessions without a user name have nothing in common.
     match found.series.len() > JOINED_MAX || Key::of_user(b"").contains(&key) {
-        true => one(quality, key, width, seconds).await,
+        true => query_one_series(quality, key, width, seconds).await,
         false => (of_line(key, &found.series, width), found),
     }
 }
@@ -316,7 +341,7 @@ async fn line(quality: &Arc<Quality>, key: Key, width: Width, seconds: u64) -> (
 async fn last_measured(
     quality: &Arc<Quality>,
     user: &[u8],
-    width: Width,
+    width: BinWidth,
     seconds: u64,
 ) -> Result<Key, ApiError> {
     let range = Range {
@@ -337,7 +362,7 @@ async fn last_measured(
 }
 
 /// Returns the connected LACs, keyed by host name and address.
-fn connected(shared: &Shared) -> BTreeMap<(Arc<[u8]>, IpAddr), Lac> {
+fn connected(shared: &NodeHandles) -> BTreeMap<(Arc<[u8]>, IpAddr), Lac> {
     let mut lacs = BTreeMap::new();
     shared.directory.for_each_tunnel(|id, facts| {
         if facts.initiator == Initiator::Peer && facts.state == TunnelState::Established {
@@ -355,7 +380,7 @@ fn connected(shared: &Shared) -> BTreeMap<(Arc<[u8]>, IpAddr), Lac> {
 }
 
 /// Returns the series key and the tunnels of the LAC or `[[lac]]` with this name.
-fn lac(shared: &Shared, name: &str) -> Result<(Key, BTreeSet<TunnelId>), ApiError> {
+fn resolve_lac(shared: &NodeHandles, name: &str) -> Result<(Key, BTreeSet<TunnelId>), ApiError> {
     if shared.config.load().lac_named(name).is_some() {
         let tunnels = shared.directory.tunnels_where(|facts| *facts.profile == *name);
         return Ok((Key::of_profile(name), tunnels));
@@ -397,13 +422,13 @@ fn lac(shared: &Shared, name: &str) -> Result<(Key, BTreeSet<TunnelId>), ApiErro
             format!(
                 "{} LACs match; select one by its host name and address, such as {}@{address}",
                 more.len() + 1,
-                names::shown(host_name)
+                names::escape_for_display(host_name)
             ),
         )),
     }
 }
 
-fn report(series: &Series, width: Width, found: &Found) -> SeriesReport {
+fn report(series: &Series, width: BinWidth, found: &QueryResult) -> SeriesReport {
     SeriesReport {
         now_unix_s: clock::unix().as_secs(),
         bin_seconds: width.seconds(),
@@ -417,14 +442,14 @@ fn report(series: &Series, width: Width, found: &Found) -> SeriesReport {
 }
 
 fn recent(series: &Series, now_s: u64) -> Measurement {
-    let start = Width::Fine.start(now_s.saturating_sub(RECENT_S));
+    let start = BinWidth::Fine.start(now_s.saturating_sub(RECENT_S));
     measurement(start, &series.sum(start..))
 }
 
 fn trouble(episode: Episode) -> Trouble {
     Trouble {
         measured: measurement(*episode.bins.start(), &episode.sum),
-        until_unix_s: (!episode.is_current).then(|| episode.bins.end() + Width::Fine.seconds()),
+        until_unix_s: (!episode.is_current).then(|| episode.bins.end() + BinWidth::Fine.seconds()),
         other_lines: episode.other_lines,
         other_lossy_lines: episode.other_lossy_lines,
         is_shared: episode.is_shared,

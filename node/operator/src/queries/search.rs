@@ -5,45 +5,58 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use holdfast_cluster::records::SessionRow;
-use holdfast_control::actors::context::Shared;
+use holdfast_control::actors::context::NodeHandles;
 use holdfast_lns::rows::session_kind::SessionKind;
-use holdfast_management::support::{Identity, Match, Who};
+use holdfast_management::support::{CallIdentity, MatchQuality, SubscriberQuery};
 use holdfast_protocol::{SessionIds, TunnelId};
 use holdfast_runtime::table::indexes::search_fields;
 
-use super::local_diagnosis::packed;
+use super::local_diagnosis::pack_session_ids;
 
 /// The maximum number of sessions that one search returns.
 pub(crate) const FOUND_MAX: usize = 100_000;
 
 /// A session's IDs and its row.
-pub(crate) type There = (SessionIds, Arc<SessionRow>);
+pub(crate) type FoundSession = (SessionIds, Arc<SessionRow>);
 
-/// The user names of calls that are not online yet, by [`packed`] IDs.
-pub(crate) type Names = HashMap<u32, Vec<u8>>;
+/// The user names of calls that are not online yet, by [`pack_session_ids`] IDs.
+pub(crate) type ConnectingUserNames = HashMap<u32, Vec<u8>>;
 
-/// Returns the sessions that match best, sorted and limited by [`ordered`].
-pub(crate) fn best(shared: &Shared, who: &Who, names: &Names) -> Vec<There> {
-    ordered(all_best(shared, who, names))
+/// Returns the sessions that match best, sorted and limited by [`sort_and_limit`].
+pub(crate) fn best_matches(
+    shared: &NodeHandles,
+    who: &SubscriberQuery,
+    names: &ConnectingUserNames,
+) -> Vec<FoundSession> {
+    sort_and_limit(all_best_matches(shared, who, names))
 }
 
 /// Returns all sessions with the best match quality, unsorted.
-pub(crate) fn all_best(shared: &Shared, who: &Who, names: &Names) -> Vec<There> {
-    let mut found = Match::BEST_FIRST
+pub(crate) fn all_best_matches(
+    shared: &NodeHandles,
+    who: &SubscriberQuery,
+    names: &ConnectingUserNames,
+) -> Vec<FoundSession> {
+    let mut found = MatchQuality::BEST_FIRST
         .into_iter()
         .map(|quality| matching(shared, who, names, quality));
     found.find(|found| !found.is_empty()).unwrap_or_default()
 }
 
 /// Sorts the sessions, online first and then newest first, and keeps the first [`FOUND_MAX`].
-pub(crate) fn ordered(mut found: Vec<There>) -> Vec<There> {
+pub(crate) fn sort_and_limit(mut found: Vec<FoundSession>) -> Vec<FoundSession> {
     found.sort_by_cached_key(|(_, row)| Reverse((row.is_open(), row.created_ms)));
     found.truncate(FOUND_MAX);
     found
 }
 
 /// Returns the sessions that match with exactly this quality, or whose LAC does.
-pub(crate) fn matching(shared: &Shared, who: &Who, names: &Names, quality: Match) -> Vec<There> {
+pub(crate) fn matching(
+    shared: &NodeHandles,
+    who: &SubscriberQuery,
+    names: &ConnectingUserNames,
+    quality: MatchQuality,
+) -> Vec<FoundSession> {
     let lookup = who.lookup(quality);
     if lookup.is_empty() {
         return Vec::new();
@@ -56,22 +69,28 @@ pub(crate) fn matching(shared: &Shared, who: &Who, names: &Names, quality: Match
     })
 }
 
-fn tunnels(shared: &Shared, who: &Who, quality: Match) -> BTreeSet<TunnelId> {
+fn tunnels(shared: &NodeHandles, who: &SubscriberQuery, quality: MatchQuality) -> BTreeSet<TunnelId> {
     shared.directory.tunnels_where(|facts| {
-        let lac = Identity {
+        let lac = CallIdentity {
             lac: &facts.host_name,
             networks: [Some(facts.peer.ip().into()), None, None, None],
-            ..Identity::default()
+            ..CallIdentity::default()
         };
         who.matches(&lac) == Some(quality)
     })
 }
 
 /// Returns the searchable fields of a session, except its LAC.
-pub(crate) fn identity<'a>(ids: SessionIds, row: &'a SessionRow, names: &'a Names) -> Identity<'a> {
+pub(crate) fn identity<'a>(
+    ids: SessionIds,
+    row: &'a SessionRow,
+    names: &'a ConnectingUserNames,
+) -> CallIdentity<'a> {
     let stored = search_fields::of_session(row);
-    Identity {
-        user: names.get(&packed(ids)).map_or(stored.user, Vec::as_slice),
+    CallIdentity {
+        user: names
+            .get(&pack_session_ids(ids))
+            .map_or(stored.user, Vec::as_slice),
         ..stored
     }
 }

@@ -2,9 +2,9 @@
 
 use std::net::IpAddr;
 
-use holdfast_aaa::prefixes::{Pair, of_row};
+use holdfast_aaa::prefixes::{SessionPrefixes, prefixes_of_row};
 use holdfast_cluster::records::{Onward, SessionRow, SocketAddress};
-use holdfast_control::actors::context::Shared;
+use holdfast_control::actors::context::NodeHandles;
 use holdfast_dataplane::rate::{Limit, Medium, Membership};
 use holdfast_lns::line_rate::LineRate;
 use holdfast_lns::rows::session_kind::SessionKind;
@@ -15,16 +15,16 @@ use holdfast_management::support::LineIds;
 use holdfast_monitoring::watchers::path_mtu;
 use holdfast_ppp::Ncp;
 use holdfast_protocol::SessionIds;
-use holdfast_runtime::accounting::Checkpoint;
+use holdfast_runtime::accounting::CounterCheckpoint;
 use holdfast_runtime::table::forwarding;
 use holdfast_runtime::table::forwarding::route_sync;
 use holdfast_telemetry::names;
 
 /// Builds the report on a session. The last argument is the table's time and its elapsed time, in
 /// milliseconds.
-pub fn tell(
-    shared: &Shared,
-    checkpoint: &Checkpoint,
+pub fn build(
+    shared: &NodeHandles,
+    checkpoint: &CounterCheckpoint,
     ids: SessionIds,
     row: &SessionRow,
     (now_ms, elapsed_ms): (u64, u64),
@@ -32,14 +32,18 @@ pub fn tell(
     let (tunnel, session) = ids;
     let totals = checkpoint.totals(&row.acct_session_id);
     let rate = checkpoint.rate(&row.acct_session_id);
-    let mtu = path_mtu::carried(shared, tunnel, row).min(shared.config.load().ppp.mtu);
+    let mtu = path_mtu::max_packet_size(shared, tunnel, row).min(shared.config.load().ppp.mtu);
     let (lac, facts) = (
         shared.directory.tunnel(tunnel),
         shared.directory.session(tunnel, session),
     );
     let ppp = row.ppp.as_ref().filter(|_| row.is_open());
-    let ipv6 = rows::has_open(row, Ncp::Ipv6cp);
-    let prefixes = if ipv6 { of_row(row) } else { Pair::default() };
+    let ipv6 = rows::is_ncp_open(row, Ncp::Ipv6cp);
+    let prefixes = if ipv6 {
+        prefixes_of_row(row)
+    } else {
+        SessionPrefixes::default()
+    };
     let method = ppp
         .and_then(|ppp| rows::auth_method(ppp.auth_method))
         .map(config_method);
@@ -52,14 +56,14 @@ pub fn tell(
             .filter(|_| ppp.is_some())
             .map_or(fixed, |limit| limit.ip_rate())
     };
-    let dns_servers = rows::name_servers(row).into_iter().filter(|server| match server {
-        IpAddr::V4(_) => rows::has_open(row, Ncp::Ipcp),
+    let dns_servers = rows::dns_servers(row).into_iter().filter(|server| match server {
+        IpAddr::V4(_) => rows::is_ncp_open(row, Ncp::Ipcp),
         IpAddr::V6(_) => ipv6,
     });
     let routed = ppp
         .and(facts.as_ref())
         .map(|facts| shared.directory.netmasks().effective(&facts.row));
-    let routes = routed.iter().flat_map(|row| route_sync::framed(row));
+    let routes = routed.iter().flat_map(|row| route_sync::framed_routes(row));
     SessionInfo {
         circuit_id: names::text(line.circuit_id),
         remote_id: names::text(line.remote_id),
@@ -104,7 +108,9 @@ pub fn tell(
             .directory
             .expiry(ids)
             .map(|date| date.saturating_sub(shared.engine.wall_time().unix_s)),
-        onward: SessionKind::of(row).next_lns().map_or_else(String::new, onward),
+        onward: SessionKind::of(row)
+            .next_lns()
+            .map_or_else(String::new, describe_next_lns),
         age_seconds: now_ms.saturating_sub(row.created_ms) / 1000,
         rx_packets: totals.rx_packets,
         rx_octets: totals.rx_octets,
@@ -121,7 +127,7 @@ pub fn tell(
     }
 }
 
-fn aggregates(shared: &Shared, membership: Membership) -> Vec<SessionAggregate> {
+fn aggregates(shared: &NodeHandles, membership: Membership) -> Vec<SessionAggregate> {
     let share = |side: AggregateUse| Some(side.share_bits_per_second? * u64::from(membership.weight));
     let known = shared
         .directory
@@ -163,7 +169,7 @@ const fn config_method(method: holdfast_ppp::AuthMethod) -> holdfast_config::Aut
 }
 
 /// Describes the next LNS of a switched session, such as `shops at 192.0.2.7:1701`.
-fn onward(onward: &Onward) -> String {
+fn describe_next_lns(onward: &Onward) -> String {
     let endpoint = onward.endpoint.as_ref().and_then(SocketAddress::to_std);
     match endpoint {
         Some(endpoint) => format!("{} at {endpoint}", onward.name),

@@ -2,7 +2,7 @@
 
 use holdfast_cluster::records::SessionRow;
 use holdfast_config::SiteConfig;
-use holdfast_control::actors::context::Shared;
+use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::engine::sites::{self, CallableTunnels};
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::{ipv6, rows};
@@ -10,7 +10,7 @@ use holdfast_management::api::SiteInfo;
 use holdfast_management::support::disconnect_reasons;
 
 /// Returns the status of all sites, in the order of the configuration.
-pub fn tell(shared: &Shared, elapsed_ms: u64) -> Vec<SiteInfo> {
+pub fn list(shared: &NodeHandles, elapsed_ms: u64) -> Vec<SiteInfo> {
     let (config, callable) = (shared.config.load(), CallableTunnels::default());
     config
         .sites
@@ -20,11 +20,11 @@ pub fn tell(shared: &Shared, elapsed_ms: u64) -> Vec<SiteInfo> {
 }
 
 /// Returns whether the site is connected, regardless of which end dialled.
-pub fn is_reached(info: &SiteInfo) -> bool {
+pub fn is_connected(info: &SiteInfo) -> bool {
     matches!(info.state.as_str(), "up" | "called")
 }
 
-fn info(shared: &Shared, site: &SiteConfig, callable: &CallableTunnels, elapsed_ms: u64) -> SiteInfo {
+fn info(shared: &NodeHandles, site: &SiteConfig, callable: &CallableTunnels, elapsed_ms: u64) -> SiteInfo {
     let directory = &shared.directory;
     let line = directory.lines().get(&site.name);
     let session = line
@@ -37,7 +37,7 @@ fn info(shared: &Shared, site: &SiteConfig, callable: &CallableTunnels, elapsed_
         _ if tunnels.is_empty() && line.sessions.is_empty() => "down",
         _ => "dialling",
     };
-    let hindrance = (state == "down").then(|| sites::not_dialled(&shared.engine, site, callable));
+    let hindrance = (state == "down").then(|| sites::why_not_dialled(&shared.engine, site, callable));
     let (hindrance, last) = (hindrance.flatten(), line.last_end);
     let endpoint = tunnels.first().map(|(_, endpoint)| *endpoint);
     let endpoint = endpoint.or_else(|| Some(directory.tunnel(line.session?.0)?.peer));
@@ -59,17 +59,17 @@ fn info(shared: &Shared, site: &SiteConfig, callable: &CallableTunnels, elapsed_
         Some(((tunnel, session), facts)) => SiteInfo {
             tunnel_id: tunnel.get(),
             session_id: session.get(),
-            ..of_row(info, &facts.row, elapsed_ms)
+            ..with_session_details(info, &facts.row, elapsed_ms)
         },
     }
 }
 
-fn of_row(info: SiteInfo, row: &SessionRow, elapsed_ms: u64) -> SiteInfo {
+fn with_session_details(info: SiteInfo, row: &SessionRow, elapsed_ms: u64) -> SiteInfo {
     let [address, far_address] =
-        rows::ends(row).map(|end| end.map_or_else(String::new, |end| end.to_string()));
+        rows::ipv4_addresses(row).map(|end| end.map_or_else(String::new, |end| end.to_string()));
     let prefix = SessionKind::of(row)
         .site()
-        .and_then(|site| ipv6::net(site.delegated.as_ref()));
+        .and_then(|site| ipv6::to_ipv6_net(site.delegated.as_ref()));
     let open = row.ppp.as_ref().filter(|_| row.is_open());
     SiteInfo {
         address,

@@ -4,19 +4,19 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
 
 use holdfast_management::api::Subscriber;
-use holdfast_management::support::{Identity, Key, LineIds};
+use holdfast_management::support::{CallIdentity, LineIds, SubscriberKey};
 use holdfast_monitoring::history::Record;
 use holdfast_telemetry::names;
 
 /// A call that matches the search.
-pub(crate) enum Call<'a> {
-    Online(Identity<'a>),
-    Connecting(Identity<'a>),
+pub(crate) enum MatchedCall<'a> {
+    Online(CallIdentity<'a>),
+    Connecting(CallIdentity<'a>),
     Past(&'a Record),
 }
 
-impl Call<'_> {
-    fn identity(&self) -> Identity<'_> {
+impl MatchedCall<'_> {
+    fn identity(&self) -> CallIdentity<'_> {
         match self {
             Self::Online(identity) | Self::Connecting(identity) => *identity,
             Self::Past(record) => record.identity(),
@@ -24,7 +24,7 @@ impl Call<'_> {
     }
 
     /// Returns the sort key: online first, then connecting, then past calls from newest to oldest.
-    fn order(&self) -> (u8, Reverse<u64>) {
+    fn sort_key(&self) -> (u8, Reverse<u64>) {
         match self {
             Self::Online(_) => (0, Reverse(0)),
             Self::Connecting(_) => (1, Reverse(0)),
@@ -33,7 +33,7 @@ impl Call<'_> {
     }
 
     fn subscriber(&self) -> Subscriber {
-        let Identity { user, site, line, .. } = self.identity();
+        let CallIdentity { user, site, line, .. } = self.identity();
         let (state, past) = match self {
             Self::Online(_) => ("online", None),
             Self::Connecting(_) => ("connecting", None),
@@ -53,24 +53,25 @@ impl Call<'_> {
 }
 
 /// Returns the first `most` subscribers that these calls belong to, and the total number of subscribers.
-pub(crate) fn of(mut calls: Vec<Call<'_>>, most: usize) -> (Vec<Subscriber>, u64) {
-    calls.sort_by_key(Call::order);
+pub(crate) fn group_calls(mut calls: Vec<MatchedCall<'_>>, most: usize) -> (Vec<Subscriber>, u64) {
+    calls.sort_by_key(MatchedCall::sort_key);
     let (mut named, mut places) = (HashSet::with_capacity(calls.len()), Vec::new());
     let mut unnamed = BTreeMap::new();
     for (at, call) in calls.iter().enumerate() {
         let identity = call.identity();
         match identity.key() {
-            Key::Line(_) => _ = unnamed.entry(identity.line).or_insert(at),
+            SubscriberKey::Line(_) => _ = unnamed.entry(identity.line).or_insert(at),
             key => places.extend(named.insert(key).then_some(at)),
         }
     }
-    // A call without a user name counts as a subscriber only if its line is known, and no named subscriber has that line.
+    // A call without a user name counts as a subscriber only if its line is known, and no named subscriber
+    // has that line.
     unnamed.remove(&LineIds::default());
     if !unnamed.is_empty() {
         let named = calls
             .iter()
-            .map(Call::identity)
-            .filter(|it| !matches!(it.key(), Key::Line(_)));
+            .map(MatchedCall::identity)
+            .filter(|it| !matches!(it.key(), SubscriberKey::Line(_)));
         named.for_each(|identity| _ = unnamed.remove(&identity.line));
     }
     places.extend(unnamed.into_values());
@@ -98,11 +99,11 @@ mod tests {
             past("", "3", 7),
             past("", "", 8),
         ];
-        let online = Call::Online(Identity {
+        let online = MatchedCall::Online(CallIdentity {
             user: b"ann",
-            ..Identity::default()
+            ..CallIdentity::default()
         });
-        let (shown, total) = of(records.iter().map(Call::Past).chain([online]).collect(), 2);
+        let (shown, total) = group_calls(records.iter().map(MatchedCall::Past).chain([online]).collect(), 2);
         let shown: Vec<_> = shown
             .iter()
             .map(|one| (&*one.user, &*one.calling_number, &*one.state))

@@ -5,10 +5,10 @@ use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_control::actors::context::Shared;
-use holdfast_control::engine::trace_events::{note_missed, note_packet};
+use holdfast_control::actors::context::NodeHandles;
+use holdfast_control::engine::trace_events::{report_missed_packets, trace_packet};
 use holdfast_management::api::{ApiError, ErrorCode, TraceLine};
-use holdfast_management::support::{TraceEvent, WATCHES_MAX, Who};
+use holdfast_management::support::{ACTIVE_TRACES_MAX, SubscriberQuery, TraceEvent};
 use holdfast_protocol::SessionIds;
 use holdfast_runtime::members::traces;
 use holdfast_runtime::peers::Frame;
@@ -16,39 +16,39 @@ use holdfast_telemetry::metrics::Counter;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
-use super::search::{self, Names};
+use super::search::{self, ConnectingUserNames};
 use super::why;
 
 /// The maximum number of trace lines queued for the operator. Further lines are dropped.
-const WAITING: usize = 4_096;
+const QUEUED_LINES_MAX: usize = 4_096;
 /// How often the trace request is resent to the other members.
-const REPEAT: Duration = Duration::from_secs(5);
+const RESEND_INTERVAL: Duration = Duration::from_secs(5);
 /// The maximum duration of a trace.
 const TIME_MAX: Duration = Duration::from_secs(3_600);
 /// The maximum number of sessions in a packet trace. A trace that matches more is refused.
 const SESSIONS_MAX: usize = 16;
 /// How often the set of traced sessions is updated.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A new session triggers an earlier update, but updates are at least this far apart.
-const LOOK_MIN: Duration = Duration::from_millis(50);
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(50);
 
 /// Starts a trace. It ends after `time`, or when the receiver is dropped.
 pub fn begin(
-    shared: &Arc<Shared>,
+    shared: &Arc<NodeHandles>,
     who: &str,
     time: Duration,
     with_packets: bool,
 ) -> Result<mpsc::Receiver<TraceLine>, ApiError> {
-    let parsed = why::meant(who)?;
+    let parsed = why::parse_search_text(who)?;
     if with_packets {
         may_show_packets(shared, &parsed)?;
     }
     let time = time.min(TIME_MAX);
-    let (lines, heard) = mpsc::channel(WAITING);
+    let (lines, heard) = mpsc::channel(QUEUED_LINES_MAX);
     let number = rand::random();
     let tracer = &shared.table.published().tracer;
     tracer.begin(number, parsed, time, lines).ok_or_else(|| {
-        let text = format!("{WATCHES_MAX} traces are already running; stop one of them");
+        let text = format!("{ACTIVE_TRACES_MAX} traces are already running; stop one of them");
         ApiError::new(ErrorCode::Unavailable, text)
     })?;
     if with_packets {
@@ -58,17 +58,17 @@ pub fn begin(
     let (shared, who) = (shared.clone(), who.to_owned());
     tokio::spawn(async move {
         tokio::select! {
-            () = pass_on(heard, &operator) => {}
+            () = forward_to_operator(heard, &operator) => {}
             () = sleep(time) => {}
             () = operator.closed() => {}
-            never = ask_others(&shared, number, &who, with_packets) => match never {},
+            never = request_from_members(&shared, number, &who, with_packets) => match never {},
         }
         shared.table.published().tracer.end(number);
     });
     Ok(told)
 }
 
-fn may_show_packets(shared: &Shared, who: &Who) -> Result<(), ApiError> {
+fn may_show_packets(shared: &NodeHandles, who: &SubscriberQuery) -> Result<(), ApiError> {
     if !shared.config.load().history.trace_packets {
         return Err(ApiError::new(
             ErrorCode::NotAllowed,
@@ -76,7 +76,7 @@ fn may_show_packets(shared: &Shared, who: &Who) -> Result<(), ApiError> {
              and reload",
         ));
     }
-    match search::best(shared, who, &Names::new()).len() {
+    match search::best_matches(shared, who, &ConnectingUserNames::new()).len() {
         0..=SESSIONS_MAX => Ok(()),
         fit => Err(ApiError::new(
             ErrorCode::BadRequest,
@@ -88,7 +88,7 @@ fn may_show_packets(shared: &Shared, who: &Who) -> Result<(), ApiError> {
     }
 }
 
-async fn pass_on(mut heard: mpsc::Receiver<TraceEvent>, operator: &mpsc::Sender<TraceLine>) {
+async fn forward_to_operator(mut heard: mpsc::Receiver<TraceEvent>, operator: &mpsc::Sender<TraceLine>) {
     while let Some(line) = heard.recv().await {
         let datagram = line.datagram.iter().fold(String::new(), |mut digits, octet| {
             let _ = write!(digits, "{octet:02x}");
@@ -112,7 +112,12 @@ async fn pass_on(mut heard: mpsc::Receiver<TraceEvent>, operator: &mpsc::Sender<
     }
 }
 
-async fn ask_others(shared: &Shared, number: u64, who: &str, with_packets: bool) -> Infallible {
+async fn request_from_members(
+    shared: &NodeHandles,
+    number: u64,
+    who: &str,
+    with_packets: bool,
+) -> Infallible {
     loop {
         if let Some(members) = &shared.members {
             members.peers().order_all(&traces::encode_trace(number, who));
@@ -120,43 +125,43 @@ async fn ask_others(shared: &Shared, number: u64, who: &str, with_packets: bool)
                 members.peers().order_all(&traces::encode_packets(number));
             }
         }
-        sleep(REPEAT).await;
+        sleep(RESEND_INTERVAL).await;
     }
 }
 
 /// Sends trace lines to the members on which the traces were started. Spawn it as a task.
-pub async fn serve(shared: Arc<Shared>) {
+pub async fn serve(shared: Arc<NodeHandles>) {
     let (Some(members), Some(mut outbox)) = (&shared.members, shared.table.published().tracer.outbox())
     else {
         return;
     };
     while let Some(told) = outbox.recv().await {
-        let order = traces::encode_line(told.number, &told.line);
+        let order = traces::encode_event(told.number, &told.line);
         members.peers().send_at_leisure(told.member, Frame::Order(order));
     }
 }
 
 /// Selects the sessions whose packets the packet threads copy, and adds the copies to the traces. Spawn it as
 /// a task.
-pub async fn serve_packets(shared: Arc<Shared>) {
+pub async fn serve_packets(shared: Arc<NodeHandles>) {
     let tap = shared.dataplane.tap();
     let Some(mut copies) = tap.copies() else { return };
     loop {
-        tap.choose(chosen(&shared).await);
+        tap.choose(traced_sessions(&shared).await);
         let missed = tap.take_missed();
         if missed > 0 {
             shared.metrics.add(Counter::TracedMissed, missed);
-            note_missed(&shared.engine, missed);
+            report_missed_packets(&shared.engine, missed);
         }
         let wait = async {
-            sleep(LOOK_MIN).await;
-            let _ = timeout(LOOK, tap.changed()).await;
+            sleep(POLL_INTERVAL_MIN).await;
+            let _ = timeout(POLL_INTERVAL, tap.changed()).await;
         };
         tokio::pin!(wait);
         loop {
             tokio::select! {
                 () = &mut wait => break,
-                Some(copy) = copies.recv() => note_packet(&shared.engine, &copy),
+                Some(copy) = copies.recv() => trace_packet(&shared.engine, &copy),
             }
         }
     }
@@ -164,7 +169,7 @@ pub async fn serve_packets(shared: Arc<Shared>) {
 
 /// Returns the active sessions that match a packet trace, or `None` if there is no such trace or packet
 /// tracing is disabled.
-async fn chosen(shared: &Arc<Shared>) -> Option<Vec<SessionIds>> {
+async fn traced_sessions(shared: &Arc<NodeHandles>) -> Option<Vec<SessionIds>> {
     let tracer = &shared.table.published().tracer;
     if !tracer.is_active() || !shared.config.load().history.trace_packets {
         return None;
@@ -176,7 +181,7 @@ async fn chosen(shared: &Arc<Shared>) -> Option<Vec<SessionIds>> {
     let shared = shared.clone();
     let look = move || {
         let there = whose.iter().flat_map(|who| {
-            let there = search::best(&shared, who, &Names::new()).into_iter();
+            let there = search::best_matches(&shared, who, &ConnectingUserNames::new()).into_iter();
             there.take(SESSIONS_MAX)
         });
         there.map(|(ids, _)| ids).collect()

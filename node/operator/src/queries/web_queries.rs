@@ -5,21 +5,21 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use holdfast_management::api::{
-    ApiError, Backend, ClusterOrder, Condition, ErrorCode, LacInfo, Page, PastCall, SessionInfo, Target,
+    ApiError, Backend, ClusterOperation, Condition, ErrorCode, LacInfo, Page, PastCall, SessionInfo, Target,
     WhyReport,
 };
 use holdfast_monitoring::history::CallEvent;
-use holdfast_runtime::table::Common;
+use holdfast_runtime::table::RuntimeHandles;
 use holdfast_service::top_sessions::Ranking;
 use holdfast_telemetry::names;
 use tokio::sync::broadcast;
 use tokio::sync::broadcast::error::RecvError;
 
-use super::search::There;
+use super::search::FoundSession;
 use super::{conditions, diagnosis, search, why};
 use crate::NodeBackend;
-use crate::backend::{listed, page_of};
-use crate::cluster::member_rpc::AllMembers;
+use crate::backend::{list_sessions, page_of};
+use crate::cluster::member_rpc::MemberRpc;
 
 /// The console's search stops counting at this many matches, and reports "at least".
 const SEARCH_COUNTED: usize = 2_000;
@@ -40,23 +40,23 @@ pub struct CallChanges {
     events: broadcast::Receiver<CallEvent>,
 }
 
-impl AllMembers {
+impl MemberRpc {
     /// Returns the backend of this node.
     pub fn backend(&self) -> &Arc<NodeBackend> {
         &self.backend
     }
 
     /// The configuration, the counters and the session directory.
-    pub fn common(&self) -> &Common {
+    pub fn common(&self) -> &RuntimeHandles {
         &self.backend.shared.common
     }
 
     /// All current problems, the newest first. `lacs` is the answer of [`Backend::lacs`].
     pub async fn problems(&self, lacs: &[LacInfo]) -> Result<Vec<Condition>, ApiError> {
         let backend = &*self.backend;
-        let (_, mut all) = conditions::of_node(&backend.shared, &backend.process);
+        let (_, mut all) = conditions::node_conditions(&backend.shared, &backend.process);
         if backend.shared.members.is_some() {
-            let cluster = backend.cluster(ClusterOrder::Show).await?;
+            let cluster = backend.cluster(ClusterOperation::Show).await?;
             // Skip this node's own conditions, which are already in the list.
             all.extend(cluster.conditions.into_iter().filter(|it| it.node == 0));
             let is_alive = |id| {
@@ -68,7 +68,12 @@ impl AllMembers {
             all.extend(self.reported().into_iter().filter(|it| is_alive(it.node)));
         }
         let (sites, wires) = (backend.sites().await?, backend.pseudowires().await?);
-        all.extend(conditions::of_links(&backend.process, lacs, &sites, &wires));
+        all.extend(conditions::link_conditions(
+            &backend.process,
+            lacs,
+            &sites,
+            &wires,
+        ));
         all.sort_by_key(|it| Reverse(it.since_unix_s));
         Ok(all)
     }
@@ -96,22 +101,22 @@ impl NodeBackend {
         let there = there
             .ok_or_else(|| ApiError::new(ErrorCode::NotFound, format!("session {id} does not exist")))?;
         self.update_counters().await;
-        let mut info = why::tell_of(&self.shared, &self.process)(&there);
-        diagnosis::add(&self.shared, &self.process, std::slice::from_mut(&mut info)).await;
+        let mut info = why::session_info_builder(&self.shared, &self.process)(&there);
+        diagnosis::add_to_sessions(&self.shared, &self.process, std::slice::from_mut(&mut info)).await;
         Ok(info)
     }
 
     /// As [`Backend::why`], for a text that names a subscriber exactly, and optionally one of the subscriber's lines.
     pub async fn why_exactly(&self, text: &str, line: Option<&str>) -> Result<WhyReport, ApiError> {
-        let who = why::meant(text)?.exactly(line.map(names::bytes));
+        let who = why::parse_search_text(text)?.exactly(line.map(names::bytes));
         self.update_counters().await;
-        why::tell(&self.shared, &self.process, text, who).await
+        why::build_report(&self.shared, &self.process, text, who).await
     }
 
     /// As [`Backend::why`], but it stops counting at [`SEARCH_COUNTED`], so that a vague text is answered quickly too.
     pub async fn search(&self, text: &str) -> Result<WhyReport, ApiError> {
-        let who = why::meant(text)?.stopping_at(SEARCH_COUNTED);
-        why::tell(&self.shared, &self.process, text, who).await
+        let who = why::parse_search_text(text)?.stopping_at(SEARCH_COUNTED);
+        why::build_report(&self.shared, &self.process, text, who).await
     }
 
     /// A page of the sessions that match a search text, in the order of their IDs.
@@ -140,7 +145,9 @@ impl NodeBackend {
         mut ranking: Ranking,
     ) -> Result<Vec<SessionInfo>, ApiError> {
         self.with_sessions(who, user, move |node, found| {
-            let all = found.iter().map(why::tell_of(&node.shared, &node.process));
+            let all = found
+                .iter()
+                .map(why::session_info_builder(&node.shared, &node.process));
             all.for_each(|info| ranking.add(info));
             ranking.finish()
         })
@@ -152,18 +159,21 @@ impl NodeBackend {
         &self,
         who: Option<&str>,
         user: Option<&str>,
-        work: impl FnOnce(&Self, Vec<There>) -> T + Send + 'static,
+        work: impl FnOnce(&Self, Vec<FoundSession>) -> T + Send + 'static,
     ) -> Result<T, ApiError> {
         let search = match who {
-            Some(who) => Some((why::meant(who)?, why::connecting_as(&self.shared, who).await?)),
+            Some(who) => Some((
+                why::parse_search_text(who)?,
+                why::find_connecting_calls(&self.shared, who).await?,
+            )),
             None => None,
         };
         let (node, user) = (self.clone(), user.map(names::bytes));
         self.update_counters().await;
         why::blocking(move || {
             let found = match search {
-                Some((who, names)) => search::all_best(&node.shared, &who, &names),
-                None => listed(&node.shared, user.as_deref()),
+                Some((who, names)) => search::all_best_matches(&node.shared, &who, &names),
+                None => list_sessions(&node.shared, user.as_deref()),
             };
             Ok(work(&node, found))
         })
@@ -177,7 +187,7 @@ impl CallChanges {
         let NodeBackend { shared, process, .. } = &*self.backend;
         Some(match self.events.recv().await {
             Ok(CallEvent::Online(ids, row)) => {
-                CallChange::Online(why::tell_of(shared, process)(&(ids, row)).into())
+                CallChange::Online(why::session_info_builder(shared, process)(&(ids, row)).into())
             }
             Ok(CallEvent::Ended(record)) => CallChange::Ended(why::past_call(&record).into()),
             Ok(CallEvent::Missed(count)) | Err(RecvError::Lagged(count)) => CallChange::Missed(count),

@@ -7,76 +7,85 @@ use std::sync::Arc;
 
 use holdfast_cluster::NodeId;
 use holdfast_cluster::records::{SessionRow, TunnelState};
-use holdfast_control::actors::context::Shared;
+use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
-use holdfast_lns::rows::ethernet::listed_as;
+use holdfast_lns::rows::ethernet::display_name;
 use holdfast_lns::rows::session_kind::is_connecting;
 use holdfast_management::api::{
     ApiError, ErrorCode, EthernetInfo, HolderReport, PastCall, Reply, SessionInfo, SiteInfo, Target,
     WhyReport,
 };
-use holdfast_management::support::{Identity, LineIds, Match, Term, Who, disconnect_reasons, is_same_user};
+use holdfast_management::support::{
+    CallIdentity, LineIds, MatchQuality, SubscriberQuery, Term, disconnect_reasons, is_same_user,
+};
 use holdfast_monitoring::history::{Matches, Reader, Record};
 use holdfast_monitoring::watchers::fitness;
-use holdfast_monitoring::watchers::readiness::Hindrance;
+use holdfast_monitoring::watchers::readiness::ServiceProblem;
 use holdfast_runtime::members::call_history;
-use holdfast_runtime::members::diagnostic_queries::Question;
-use holdfast_runtime::members::fitness::Lack;
-use holdfast_runtime::table::ended_calls::Event;
+use holdfast_runtime::members::diagnostic_queries::DiagnosticQuery;
+use holdfast_runtime::members::fitness::Deficiency;
+use holdfast_runtime::table::ended_calls::HistoryEvent;
 use holdfast_runtime::table::indexes::directory::{SessionFacts, TunnelFacts};
 use holdfast_telemetry::names;
 use tokio::sync::oneshot;
 
 use super::local_diagnosis::SESSIONS_MAX as SHOWN;
-use super::search::{self, FOUND_MAX as COUNTED, Names, There};
-use super::subscribers::{self, Call};
+use super::search::{self, ConnectingUserNames, FOUND_MAX as COUNTED, FoundSession};
+use super::subscribers::{self, MatchedCall};
 use super::{diagnosis, session_info, sites};
-use crate::backend::Process;
+use crate::backend::ProcessState;
 
 /// Parses an operator's search text.
-pub(crate) fn meant(who: &str) -> Result<Who, ApiError> {
+pub(crate) fn parse_search_text(who: &str) -> Result<SubscriberQuery, ApiError> {
     who.parse()
         .map_err(|text: String| ApiError::new(ErrorCode::BadRequest, text))
 }
 
 /// Builds the report for `why`: searches the current sessions and the history, and adds all nodes' diagnosis
 /// of the sessions.
-pub async fn tell(
-    shared: &Arc<Shared>,
-    process: &Arc<Process>,
+pub async fn build_report(
+    shared: &Arc<NodeHandles>,
+    process: &Arc<ProcessState>,
     text: &str,
-    who: Who,
+    who: SubscriberQuery,
 ) -> Result<WhyReport, ApiError> {
-    let names = connecting_as(shared, text).await?;
+    let names = find_connecting_calls(shared, text).await?;
     let (node, own, mut history) = (shared.clone(), process.clone(), process.history.reader().await);
     let mut report =
-        blocking(move || look(&node, &own, &mut history, &who, &names).map_err(unreadable)).await?;
-    diagnosis::add(shared, process, &mut report.sessions).await;
-    diagnosis::add(shared, process, report.unnamed_session.as_mut_slice()).await;
+        blocking(move || search_locally(&node, &own, &mut history, &who, &names).map_err(unreadable)).await?;
+    diagnosis::add_to_sessions(shared, process, &mut report.sessions).await;
+    diagnosis::add_to_sessions(shared, process, report.unnamed_session.as_mut_slice()).await;
     // If the call has a user name by now, it belongs to another user. Otherwise it would have matched.
     report.unnamed_session.take_if(|session| !session.user.is_empty());
     Ok(report)
 }
 
 /// The calls of all nodes that are not online yet and whose user name matches.
-pub(crate) async fn connecting_as(shared: &Arc<Shared>, who: &str) -> Result<Names, ApiError> {
+pub(crate) async fn find_connecting_calls(
+    shared: &Arc<NodeHandles>,
+    who: &str,
+) -> Result<ConnectingUserNames, ApiError> {
     let node = shared.clone();
     if blocking(move || Ok(node.directory.select(1, |_, facts| facts.is_connecting)))
         .await?
         .is_empty()
     {
-        return Ok(Names::new());
+        return Ok(ConnectingUserNames::new());
     }
-    let question = Question {
+    let question = DiagnosticQuery {
         who: who.to_owned(),
-        ..Question::default()
+        ..DiagnosticQuery::default()
     };
-    let calls = diagnosis::ask_all(shared, &question).await.observations;
+    let calls = diagnosis::query_all_nodes(shared, &question).await.observations;
     Ok(calls.into_iter().map(|call| (call.session, call.user)).collect())
 }
 
 /// Returns all stored data about a user.
-pub async fn export(shared: &Arc<Shared>, process: &Arc<Process>, user: &str) -> Result<WhyReport, ApiError> {
+pub async fn export(
+    shared: &Arc<NodeHandles>,
+    process: &Arc<ProcessState>,
+    user: &str,
+) -> Result<WhyReport, ApiError> {
     let user = names::bytes(user);
     let (series, series_more) = super::quality::export(&process.quality, &user).await;
     let (shared, history, process) = (shared.clone(), process.history.reader().await, process.clone());
@@ -86,7 +95,10 @@ pub async fn export(shared: &Arc<Shared>, process: &Arc<Process>, user: &str) ->
         let past = history.of_user(name).map_err(unreadable)?;
         Ok(WhyReport {
             now_unix_s: clock::unix().as_secs(),
-            sessions: there.iter().map(tell_of(&shared, &process)).collect(),
+            sessions: there
+                .iter()
+                .map(session_info_builder(&shared, &process))
+                .collect(),
             sessions_total: there.len() as u64,
             past: past.iter().map(past_call).collect(),
             series,
@@ -99,8 +111,8 @@ pub async fn export(shared: &Arc<Shared>, process: &Arc<Process>, user: &str) ->
 
 /// Which subscriber had an address at a time.
 pub async fn holder(
-    shared: &Arc<Shared>,
-    process: &Arc<Process>,
+    shared: &Arc<NodeHandles>,
+    process: &Arc<ProcessState>,
     address: IpAddr,
     at_unix_s: u64,
 ) -> Result<HolderReport, ApiError> {
@@ -127,46 +139,50 @@ fn unreadable(error: io::Error) -> ApiError {
 
 /// Returns the sessions and past calls that match best. `is_configured` is true if the text names a site or a
 /// pseudowire.
-fn best(
-    shared: &Shared,
+fn best_sessions_and_calls(
+    shared: &NodeHandles,
     history: &mut Reader,
-    (who, names): (&Who, &Names),
+    (who, names): (&SubscriberQuery, &ConnectingUserNames),
     is_configured: bool,
-) -> io::Result<(Vec<There>, Matches)> {
-    for quality in Match::BEST_FIRST {
+) -> io::Result<(Vec<FoundSession>, Matches)> {
+    for quality in MatchQuality::BEST_FIRST {
         let there = search::matching(shared, who, names, quality);
         let past = history.matching(who, quality, SHOWN)?;
         if is_configured || !there.is_empty() || !past.records.is_empty() {
-            return Ok((search::ordered(there), past));
+            return Ok((search::sort_and_limit(there), past));
         }
     }
     Ok(Default::default())
 }
 
-fn look(
-    shared: &Shared,
-    process: &Process,
+fn search_locally(
+    shared: &NodeHandles,
+    process: &ProcessState,
     history: &mut Reader,
-    who: &Who,
-    names: &Names,
+    who: &SubscriberQuery,
+    names: &ConnectingUserNames,
 ) -> io::Result<WhyReport> {
     let site = site(shared, who);
     let pseudowire = pseudowire(shared, process, who);
-    let (there, past) = best(
+    let (there, past) = best_sessions_and_calls(
         shared,
         history,
         (who, names),
         site.is_some() || pseudowire.is_some(),
     )?;
     let current = there.iter().map(|(ids, row)| match is_connecting(row) {
-        true => Call::Connecting(search::identity(*ids, row, names)),
-        false => Call::Online(search::identity(*ids, row, names)),
+        true => MatchedCall::Connecting(search::identity(*ids, row, names)),
+        false => MatchedCall::Online(search::identity(*ids, row, names)),
     });
-    let calls = current.chain(past.subscribers.values().map(Call::Past));
-    let (subscribers, subscribers_total) = subscribers::of(calls.collect(), SHOWN);
+    let calls = current.chain(past.subscribers.values().map(MatchedCall::Past));
+    let (subscribers, subscribers_total) = subscribers::group_calls(calls.collect(), SHOWN);
     let newest = past.records.first();
     let together = newest.map(|newest| history.together(newest)).transpose()?;
-    let sessions: Vec<SessionInfo> = there.iter().take(SHOWN).map(tell_of(shared, process)).collect();
+    let sessions: Vec<SessionInfo> = there
+        .iter()
+        .take(SHOWN)
+        .map(session_info_builder(shared, process))
+        .collect();
     let last = newest.filter(|newest| there.is_empty() && !newest.user.is_empty());
     let elsewhere = last.map_or_else(Vec::new, |last| of_user(shared, &last.user, SHOWN));
     let unnamed = last.and_then(|last| connecting_on(shared, last.line()));
@@ -183,11 +199,14 @@ fn look(
         subscribers_more: past.has_more_subscribers || there.len() == COUNTED.min(who.enough()),
         site,
         pseudowire,
-        unnamed_session: unnamed.as_ref().map(tell_of(shared, process)),
+        unnamed_session: unnamed.as_ref().map(session_info_builder(shared, process)),
         unnamed_call: later.as_ref().map(past_call),
         sessions_total: there.len() as u64,
-        elsewhere: elsewhere.iter().map(tell_of(shared, process)).collect(),
-        hindrances: hindrances(shared, process, &sessions),
+        elsewhere: elsewhere
+            .iter()
+            .map(session_info_builder(shared, process))
+            .collect(),
+        hindrances: node_problems(shared, process, &sessions),
         sessions,
         past: past.records.iter().map(past_call).collect(),
         past_more: past.more,
@@ -199,31 +218,31 @@ fn look(
 }
 
 /// The `[[site]]` that has this name. One that has never come up has no session and no history.
-fn site(shared: &Shared, who: &Who) -> Option<SiteInfo> {
+fn site(shared: &NodeHandles, who: &SubscriberQuery) -> Option<SiteInfo> {
     let is_meant = |site: &SiteInfo| {
-        who.matches(&Identity {
+        who.matches(&CallIdentity {
             site: &site.name,
-            ..Identity::default()
-        }) == Some(Match::Name)
+            ..CallIdentity::default()
+        }) == Some(MatchQuality::Name)
     };
-    sites::tell(shared, shared.table.published().elapsed_ms())
+    sites::list(shared, shared.table.published().elapsed_ms())
         .into_iter()
         .find(is_meant)
 }
 
 /// The `[[pseudowire]]` that has this name, with or without the prefix that it has in session lists.
-fn pseudowire(shared: &Shared, process: &Process, who: &Who) -> Option<EthernetInfo> {
+fn pseudowire(shared: &NodeHandles, process: &ProcessState, who: &SubscriberQuery) -> Option<EthernetInfo> {
     let is_name = |name: &str| {
-        who.matches(&Identity {
+        who.matches(&CallIdentity {
             site: name,
-            ..Identity::default()
-        }) == Some(Match::Name)
+            ..CallIdentity::default()
+        }) == Some(MatchQuality::Name)
     };
     let config = shared.config.load();
     let wire = config
         .pseudowires
         .iter()
-        .find(|wire| is_name(&wire.name) || is_name(&listed_as(&wire.name)))?;
+        .find(|wire| is_name(&wire.name) || is_name(&display_name(&wire.name)))?;
     Some(super::pseudowires::info(
         shared,
         &process.checkpoint,
@@ -234,14 +253,14 @@ fn pseudowire(shared: &Shared, process: &Process, who: &Who) -> Option<EthernetI
 }
 
 /// A call from this line that is not online yet.
-fn connecting_on(shared: &Shared, line: LineIds<'_>) -> Option<There> {
+fn connecting_on(shared: &NodeHandles, line: LineIds<'_>) -> Option<FoundSession> {
     let is_meant =
         |_, facts: &SessionFacts| line.is_known() && facts.is_connecting && LineIds::of(&facts.row) == line;
     shared.directory.select(1, is_meant).pop()
 }
 
 /// Returns whether a LAC that was rejected has since established a tunnel.
-fn has_tunnel(shared: &Shared, lac: &Record) -> bool {
+fn has_tunnel(shared: &NodeHandles, lac: &Record) -> bool {
     let serves = |tunnel: &TunnelFacts| {
         let is_same = Some(tunnel.peer.ip()) == lac.lac_address()
             && (lac.lac.is_empty() || *tunnel.host_name == *lac.lac);
@@ -252,27 +271,27 @@ fn has_tunnel(shared: &Shared, lac: &Record) -> bool {
 
 /// Returns the problems of the nodes that serve these sessions, or those of this node if there are no
 /// sessions.
-fn hindrances(shared: &Shared, process: &Process, sessions: &[SessionInfo]) -> Vec<String> {
+fn node_problems(shared: &NodeHandles, process: &ProcessState, sessions: &[SessionInfo]) -> Vec<String> {
     let me = shared.config.load().node.id;
     // A frozen node's ownership information is outdated.
     let is_frozen = shared.table.published().frozen().is_some();
     let is_ours = is_frozen || sessions.is_empty() || sessions.iter().any(|session| session.owner == me);
     let ours = process.hindrances(shared).into_iter().filter(|_| is_ours);
-    let ours = ours.filter(|one| !matches!(one, Hindrance::Unfit(_)));
+    let ours = ours.filter(|one| !matches!(one, ServiceProblem::Unfit(_)));
     // Without a quorum, this node serves all sessions, whichever node owns them.
     let riding =
         holdfast_monitoring::watchers::ride_through::condition(shared).map(|condition| condition.text);
     riding
         .into_iter()
         .chain(ours.map(|one| one.text()))
-        .chain(lost_ways(shared, sessions))
-        .chain(lacks(shared, sessions))
+        .chain(reachability_warnings(shared, sessions))
+        .chain(missing_resources(shared, sessions))
         .collect()
 }
 
 /// Returns the missing resources on any member that affect this subscriber: a filter that the sessions use
 /// or, without a session, anything that a login needs.
-fn lacks(shared: &Shared, sessions: &[SessionInfo]) -> Vec<String> {
+fn missing_resources(shared: &NodeHandles, sessions: &[SessionInfo]) -> Vec<String> {
     let config = shared.config.load();
     let nodes: BTreeSet<NodeId> = config
         .members
@@ -280,9 +299,9 @@ fn lacks(shared: &Shared, sessions: &[SessionInfo]) -> Vec<String> {
         .map(|member| member.id)
         .chain([config.node.id])
         .collect();
-    let matters = |lack: &Lack| match lack {
+    let matters = |lack: &Deficiency| match lack {
         _ if sessions.is_empty() => lack.affects_tunnels(),
-        Lack::Filter { name } => sessions.iter().any(|session| session.filters.contains(name)),
+        Deficiency::Filter { name } => sessions.iter().any(|session| session.filters.contains(name)),
         _ => false,
     };
     let of_node = |node| {
@@ -293,7 +312,7 @@ fn lacks(shared: &Shared, sessions: &[SessionInfo]) -> Vec<String> {
 }
 
 /// Returns a warning for each other owner of these sessions that has no route to the core or the LACs.
-fn lost_ways(shared: &Shared, sessions: &[SessionInfo]) -> Vec<String> {
+fn reachability_warnings(shared: &NodeHandles, sessions: &[SessionInfo]) -> Vec<String> {
     let Some(members) = &shared.members else {
         return Vec::new();
     };
@@ -315,13 +334,13 @@ fn lost_ways(shared: &Shared, sessions: &[SessionInfo]) -> Vec<String> {
 }
 
 /// Deletes a user's stored data on all members.
-pub async fn forget(shared: &Arc<Shared>, user: &str) -> Result<Reply, ApiError> {
+pub async fn forget(shared: &Arc<NodeHandles>, user: &str) -> Result<Reply, ApiError> {
     let name = &names::bytes(user)[..];
     if name.is_empty() {
         return Err(ApiError::new(ErrorCode::BadRequest, "the user name is empty"));
     }
     let (told, forgotten) = oneshot::channel();
-    let order = Event::Forget(name.to_vec(), Some(told));
+    let order = HistoryEvent::Forget(name.to_vec(), Some(told));
     shared.table.published().calls_over.note(&shared.metrics, order);
     let missing = shared.members.as_ref().map_or_else(Vec::new, |members| {
         members.peers().order_all(&call_history::encode_forget(name));
@@ -344,11 +363,11 @@ pub async fn forget(shared: &Arc<Shared>, user: &str) -> Result<Reply, ApiError>
 
 /// One session by its IDs, or the sessions that match best. A single session comes with its diagnosis.
 pub async fn find(
-    shared: &Arc<Shared>,
-    process: &Arc<Process>,
+    shared: &Arc<NodeHandles>,
+    process: &Arc<ProcessState>,
     text: &str,
 ) -> Result<Vec<SessionInfo>, ApiError> {
-    let who = meant(text)?;
+    let who = parse_search_text(text)?;
     // A calling number or a circuit ID may look like IDs, too.
     let by_ids = match text.parse() {
         Ok(Target::Session(tunnel, session)) => {
@@ -358,29 +377,32 @@ pub async fn find(
         _ => None,
     };
     let names = match by_ids {
-        Some(_) => Names::new(),
-        None => connecting_as(shared, text).await?,
+        Some(_) => ConnectingUserNames::new(),
+        None => find_connecting_calls(shared, text).await?,
     };
     let (node, own) = (shared.clone(), process.clone());
     let search = move || {
-        let there = by_ids.unwrap_or_else(|| search::best(&node, &who, &names));
-        Ok(there.iter().map(tell_of(&node, &own)).collect())
+        let there = by_ids.unwrap_or_else(|| search::best_matches(&node, &who, &names));
+        Ok(there.iter().map(session_info_builder(&node, &own)).collect())
     };
     let mut found: Vec<SessionInfo> = blocking(search).await?;
     if found.len() == 1 {
-        diagnosis::add(shared, process, &mut found).await;
+        diagnosis::add_to_sessions(shared, process, &mut found).await;
     }
     Ok(found)
 }
 
-pub(crate) fn tell_of(shared: &Shared, process: &Process) -> impl Fn(&There) -> SessionInfo {
+pub(crate) fn session_info_builder(
+    shared: &NodeHandles,
+    process: &ProcessState,
+) -> impl Fn(&FoundSession) -> SessionInfo {
     let published = shared.table.published();
     let now = (published.table_ms(), published.elapsed_ms());
-    move |(ids, row)| session_info::tell(shared, &process.checkpoint, *ids, row, now)
+    move |(ids, row)| session_info::build(shared, &process.checkpoint, *ids, row, now)
 }
 
 /// Returns up to `most` sessions of one user.
-fn of_user(shared: &Shared, name: &[u8], most: usize) -> Vec<There> {
+fn of_user(shared: &NodeHandles, name: &[u8], most: usize) -> Vec<FoundSession> {
     let is_meant = |row: &SessionRow| row.user().is_some_and(|user| is_same_user(name, user));
     let term = [Term::name(name)];
     shared.directory.select(most, |_, facts| {
@@ -414,8 +436,8 @@ pub(crate) fn past_call(record: &Record) -> PastCall {
         acct_session_id: record.session.clone(),
         why: disconnect_reasons::key(why, &record.detail),
         cause: record.cause(),
-        side: disconnect_reasons::words(why).side.key().to_owned(),
-        side_text: disconnect_reasons::place(why).to_owned(),
+        side: disconnect_reasons::describe_reason(why).side.key().to_owned(),
+        side_text: disconnect_reasons::fault_location_text(why).to_owned(),
         remedy: disconnect_reasons::remedy(why, &record.detail).to_owned(),
     }
 }

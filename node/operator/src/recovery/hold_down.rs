@@ -14,7 +14,7 @@ use std::{fs, io};
 use holdfast_cluster::liveness::isolation;
 use holdfast_cluster::{NodeId, Table};
 use holdfast_config::Config;
-use holdfast_control::actors::context::Shared;
+use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_management::api::{Condition, ConditionCode};
 use holdfast_runtime::members::topics::{Listener, Topic};
@@ -32,9 +32,9 @@ const INTERVAL: Duration = Duration::from_millis(200);
 
 /// The latest end of the hold-down that another member has announced, in milliseconds of table time.
 #[derive(Debug, Default)]
-struct Announced(AtomicU64);
+struct AnnouncedEnd(AtomicU64);
 
-impl Listener for Announced {
+impl Listener for AnnouncedEnd {
     fn on_message(&self, _from: NodeId, message: &[u8]) {
         if let Some(end_ms) = message.first_chunk() {
             self.0.fetch_max(u64::from_be_bytes(*end_ms), Relaxed);
@@ -49,7 +49,7 @@ pub fn length(config: &Config) -> Duration {
 }
 
 /// Returns the time until the hold-down ends.
-pub fn remaining(shared: &Shared) -> Duration {
+pub fn remaining(shared: &NodeHandles) -> Duration {
     // A poisoned lock belongs to a failed table, which assigns no addresses.
     let pools = shared.engine.subscribers.pools.lock();
     let end = pools.map(|pools| pools.extended_hold_down()).unwrap_or_default();
@@ -57,7 +57,7 @@ pub fn remaining(shared: &Shared) -> Duration {
 }
 
 /// Returns the warning for `holdfast status` while the hold-down lasts.
-pub fn condition(shared: &Shared) -> Option<Condition> {
+pub fn condition(shared: &NodeHandles) -> Option<Condition> {
     let left = Some(remaining(shared)).filter(|left| !left.is_zero())?;
     Some(ConditionCode::AddressesHeld.with(format!(
         "after the promotion or recovery, released addresses go only to their last user for another {}, \
@@ -69,7 +69,7 @@ pub fn condition(shared: &Shared) -> Option<Condition> {
 
 /// Applies the stored hold-down, and starts synchronizing it with the other members. Call it before logins
 /// are accepted.
-pub async fn start(shared: &Arc<Shared>) {
+pub async fn start(shared: &Arc<NodeHandles>) {
     let config = shared.config.load_full();
     let stored = match fs::read_to_string(config.node.data_dir.join(FILE)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
@@ -79,7 +79,7 @@ pub async fn start(shared: &Arc<Shared>) {
         Some(end_ms) => apply(shared, end_ms).await,
         None => 0,
     };
-    tokio::spawn(keep(shared.clone(), end_ms));
+    tokio::spawn(sync_with_members(shared.clone(), end_ms));
 }
 
 pub(super) fn begin(config: &Config, table: &Table) -> io::Result<()> {
@@ -96,7 +96,7 @@ fn store(config: &Config, end_ms: u64) -> io::Result<()> {
 
 /// Applies the hold-down to the pools, and returns its end. If `end_ms` is `None` because the file is
 /// damaged, the hold-down starts again.
-async fn apply(shared: &Arc<Shared>, end_ms: Option<u64>) -> u64 {
+async fn apply(shared: &Arc<NodeHandles>, end_ms: Option<u64>) -> u64 {
     while is_running(shared) {
         let node = shared.clone();
         let applied = shared.table.ask(move |table| {
@@ -125,9 +125,9 @@ async fn apply(shared: &Arc<Shared>, end_ms: Option<u64>) -> u64 {
     0
 }
 
-async fn keep(shared: Arc<Shared>, mut end_ms: u64) {
+async fn sync_with_members(shared: Arc<NodeHandles>, mut end_ms: u64) {
     let Some(members) = &shared.members else { return };
-    let announced = Arc::new(Announced::default());
+    let announced = Arc::new(AnnouncedEnd::default());
     members.topics().listen(Topic::HoldDown, announced.clone());
     let mut is_active = end_ms > 0;
     while is_running(&shared) {
@@ -150,7 +150,7 @@ async fn keep(shared: Arc<Shared>, mut end_ms: u64) {
     }
 }
 
-fn is_running(shared: &Shared) -> bool {
+fn is_running(shared: &NodeHandles) -> bool {
     let table = shared.table.published();
     !table.stopped() && table.failure().is_none()
 }

@@ -18,9 +18,9 @@ type Entry = (u16, u16, u64);
 
 /// The time of each session's last packet, as saved by the previous process.
 #[derive(Debug, Default)]
-pub struct LastHeard(Vec<Entry>);
+pub struct LastActivity(Vec<Entry>);
 
-impl LastHeard {
+impl LastActivity {
     /// Writes the file. It is not synced, because it is of no use after a reboot.
     pub fn save(data_dir: &Path, directory: &Directory) {
         let mut entries: Vec<Entry> = Vec::new();

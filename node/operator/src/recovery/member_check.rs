@@ -9,21 +9,21 @@ use std::time::{Duration, Instant};
 use holdfast_cluster::NodeId;
 use holdfast_cluster::replica::Lineage;
 use holdfast_config::{Config, MemberAddress};
-use holdfast_runtime::members::config_consistency::Agreement;
-use holdfast_runtime::members::frozen::Note;
+use holdfast_runtime::members::config_consistency::ConfigDigests;
+use holdfast_runtime::members::frozen::FreezeReport;
 use holdfast_runtime::peers::{Frame, Hello, PeerEvents, Peers, PeersConfig};
 
 /// How long a member may take to accept a connection. A lost SYN is retransmitted after a second.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a frozen member may take to connect to this node and report that it is frozen.
-const NOTE_TIMEOUT: Duration = Duration::from_secs(5);
+const FROZEN_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Members with their cluster addresses.
 pub type Addresses = BTreeMap<NodeId, MemberAddress>;
 
 /// How to treat a member whose host name cannot be resolved because no DNS server answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum WithoutDns {
+pub enum OnDnsFailure {
     /// Assume that the member is running, because there is no other information.
     MayRun,
     /// Ignore the member, because the caller also checks its own connections. The DNS server may have failed
@@ -52,10 +52,10 @@ pub fn addresses(config: &Config, nodes: &[NodeId]) -> Result<Addresses, String>
 }
 
 /// Returns the members whose cluster address accepts a connection. Blocks.
-pub fn answering(addresses: &Addresses, without_dns: WithoutDns) -> Addresses {
+pub fn reachable_members(addresses: &Addresses, without_dns: OnDnsFailure) -> Addresses {
     let connects = |address: &MemberAddress| match address.to_string().to_socket_addrs() {
         Ok(mut found) => found.any(|address| TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).is_ok()),
-        Err(error) => without_dns == WithoutDns::MayRun && error.to_string().contains("Temporary failure"),
+        Err(error) => without_dns == OnDnsFailure::MayRun && error.to_string().contains("Temporary failure"),
     };
     thread::scope(|scope| {
         let asked: Vec<_> = addresses
@@ -81,20 +81,20 @@ pub fn describe(answering: &Addresses) -> String {
 ///
 /// # Errors
 /// This node's cluster address or certificate cannot be used.
-pub fn frozen(config: &Config, answering: &Addresses) -> Result<BTreeSet<NodeId>, String> {
+pub fn frozen_members(config: &Config, answering: &Addresses) -> Result<BTreeSet<NodeId>, String> {
     // Connect as a node without data, which neither supersedes a member nor is refused by one.
     let fresh = Lineage {
         generation: 0,
         fresh: true,
     };
-    let agreement = Agreement::of(config).encode();
+    let agreement = ConfigDigests::of(config).encode();
     let Some(peers) = PeersConfig::of(config, rand::random(), agreement, fresh, Default::default()) else {
         return Ok(BTreeSet::new());
     };
     let (sender, reports) = mpsc::channel();
     let peers = Peers::start(peers, FailureReports(sender))
         .map_err(|error| format!("cannot check whether the other members are frozen: {error}"))?;
-    let (deadline, mut frozen) = (Instant::now() + NOTE_TIMEOUT, BTreeSet::new());
+    let (deadline, mut frozen) = (Instant::now() + FROZEN_REPORT_TIMEOUT, BTreeSet::new());
     while !answering.keys().all(|node| frozen.contains(node))
         && let Ok(node) = reports.recv_timeout(deadline.saturating_duration_since(Instant::now()))
     {
@@ -109,7 +109,7 @@ struct FailureReports(mpsc::Sender<NodeId>);
 impl PeerEvents for FailureReports {
     fn on_frame(&self, from: NodeId, frame: Frame) {
         if let Frame::Order(order) = frame
-            && Note::of_order(&order).is_some_and(|note| note.failure.is_some())
+            && FreezeReport::from_payload(&order).is_some_and(|note| note.failure.is_some())
         {
             // The receiver outlives the peers thread.
             let _ = self.0.send(from);

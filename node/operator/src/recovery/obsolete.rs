@@ -43,7 +43,7 @@ pub fn refusal(config: &Config) -> Option<String> {
 ///
 /// # Errors
 /// The data directory is in use or cannot be written.
-pub fn set_aside(config: &Config) -> Result<(), String> {
+pub fn move_to_backup(config: &Config) -> Result<(), String> {
     let data_dir = &config.node.data_dir;
     let joins = config.cluster.as_ref().is_some_and(|it| it.join || it.automatic);
     if !joins || !is_marked(data_dir) {
@@ -81,12 +81,12 @@ fn move_table(data_dir: &Path) -> io::Result<PathBuf> {
 
 /// Wraps a peer event handler, and writes the marker file before the event that makes the daemon exit.
 #[derive(Debug)]
-pub struct Marking<E> {
+pub struct MarkWhenSuperseded<E> {
     pub events: E,
     pub data_dir: PathBuf,
 }
 
-impl<E: PeerEvents> PeerEvents for Marking<E> {
+impl<E: PeerEvents> PeerEvents for MarkWhenSuperseded<E> {
     fn on_frame(&self, from: NodeId, frame: Frame) {
         self.events.on_frame(from, frame);
     }

@@ -1,8 +1,9 @@
 //! `holdfast cluster promote`: recovers a running node.
 //!
-//! Raft is not replaced inside a running process. The daemon writes a single-use marker, stops as it does on SIGTERM, and
-//! executes its own binary again, so it needs no supervisor and keeps its process ID. The new process finds the marker,
-//! and recovers the log after it has contacted the keeper, which therefore resets no link.
+//! Raft is not replaced inside a running process. The daemon writes a single-use marker, stops as it does on
+//! SIGTERM, and executes its own binary again, so it needs no supervisor and keeps its process ID. The new
+//! process finds the marker, and recovers the log after it has contacted the keeper, which therefore resets
+//! no link.
 
 use std::ffi::CString;
 use std::os::unix::process::CommandExt;
@@ -26,8 +27,8 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
-use super::last_activity::LastHeard;
-use super::member_check::{self, WithoutDns};
+use super::last_activity::LastActivity;
+use super::member_check::{self, OnDnsFailure};
 use super::{hold_down, obsolete};
 
 const LOG_TARGET: &str = "holdfast::recovery::promotion";
@@ -46,7 +47,7 @@ static RESTART: LazyLock<watch::Sender<bool>> = LazyLock::new(watch::Sender::def
 
 /// The contents of the marker file, which makes the next process complete the promotion.
 #[derive(Debug, Serialize, Deserialize)]
-struct Marker {
+struct PromotionMarker {
     /// The kernel's boot ID. `checked` is the time since that boot at which the other members were checked.
     boot: String,
     checked: Duration,
@@ -107,7 +108,7 @@ impl Candidate<'_> {
             sessions.ok_or("the session table is not responding; check the disk, and try again")?;
         let all = self.members.group().all().into_iter();
         let lost: Vec<NodeId> = all.filter(|member| *member != node).collect();
-        self.check_gone(&lost).await?;
+        self.check_members_are_down(&lost).await?;
         let lost: Vec<String> = lost.iter().map(NodeId::to_string).collect();
         Ok(format!(
             "Node {node} would restart as the only member of the cluster, and keep its {}.\n\
@@ -143,13 +144,14 @@ impl Candidate<'_> {
         Some(format!("node {node} {why}"))
     }
 
-    async fn check_gone(self, lost: &[NodeId]) -> Result<(), String> {
+    async fn check_members_are_down(self, lost: &[NodeId]) -> Result<(), String> {
         let mut running = member_check::addresses(self.config, lost)?;
         // Wait for the current lease to expire, because it stays valid briefly after the quorum is lost.
         let lease = || self.members.fresh_until().saturating_sub(clock::since_boot());
         sleep(lease().min(Timers::TIMEOUT_MAX)).await;
         let addresses = running.clone();
-        let answering = spawn_blocking(move || member_check::answering(&addresses, WithoutDns::Ignore)).await;
+        let answering =
+            spawn_blocking(move || member_check::reachable_members(&addresses, OnDnsFailure::Ignore)).await;
         let answering = answering.map_err(|error| error.to_string())?;
         running.retain(|node, _| {
             answering.contains_key(node) || self.members.peers().connected().contains(node)
@@ -189,7 +191,8 @@ pub async fn restart_due() {
     let _ = RESTART.subscribe().wait_for(|is_due| *is_due).await;
 }
 
-/// Replaces the process if it has stopped for a promotion. It runs the same binary, even if another was installed since.
+/// Replaces the process if it has stopped for a promotion. It runs the same binary, even if another was
+/// installed since.
 ///
 /// # Errors
 /// The binary cannot be executed.
@@ -210,7 +213,7 @@ pub fn restart_if_due() -> Result<(), String> {
 ///
 /// # Errors
 /// The log cannot be recovered. The marker is used up, so the next start is an ordinary one.
-pub fn complete(config: &Config) -> Result<Option<LastHeard>, String> {
+pub fn complete(config: &Config) -> Result<Option<LastActivity>, String> {
     let data_dir = &config.node.data_dir;
     let Ok(text) = fs::read(data_dir.join(MARKER)) else {
         return Ok(None);
@@ -218,10 +221,11 @@ pub fn complete(config: &Config) -> Result<Option<LastHeard>, String> {
     let failed = |error: &dyn std::fmt::Display| format!("the promotion failed: {error}");
     let log = DiskLog::open(data_dir).map_err(|error| failed(&error))?;
     super::remove_file(data_dir, MARKER).map_err(|error| failed(&error))?;
-    let last_heard = LastHeard::take(data_dir);
-    let marker = serde_json::from_slice::<Marker>(&text).ok();
-    let is_valid =
-        |it: &Marker| it.is_current(&boot_id(), clock::since_boot()) && !obsolete::is_marked(data_dir);
+    let last_heard = LastActivity::take(data_dir);
+    let marker = serde_json::from_slice::<PromotionMarker>(&text).ok();
+    let is_valid = |it: &PromotionMarker| {
+        it.is_current(&boot_id(), clock::since_boot()) && !obsolete::is_marked(data_dir)
+    };
     let Some(marker) = marker.filter(is_valid) else {
         tracing::warn!(
             target: LOG_TARGET,
@@ -233,7 +237,7 @@ pub fn complete(config: &Config) -> Result<Option<LastHeard>, String> {
     let _ = CString::new(marker.process_name).map(|name| prctl::set_name(&name));
     let survivor = Survivor::read_repaired(log, config.node.id, &Repair::default());
     let survivor = survivor.map_err(|error| failed(&error))?;
-    let generation = super::begin_alone(config, survivor).map_err(|error| failed(&error))?;
+    let generation = super::become_only_member(config, survivor).map_err(|error| failed(&error))?;
     tracing::warn!(
         target: LOG_TARGET,
         generation,
@@ -242,7 +246,7 @@ pub fn complete(config: &Config) -> Result<Option<LastHeard>, String> {
     Ok(Some(last_heard))
 }
 
-impl Marker {
+impl PromotionMarker {
     fn is_current(&self, boot: &str, now: Duration) -> bool {
         self.boot == boot
             && now
@@ -252,7 +256,7 @@ impl Marker {
 }
 
 async fn write_marker(config: &Config) -> io::Result<()> {
-    let text = serde_json::to_string(&Marker {
+    let text = serde_json::to_string(&PromotionMarker {
         boot: boot_id(),
         checked: clock::since_boot(),
         process_name: fs::read_to_string("/proc/self/comm")?.trim_end().to_owned(),
@@ -272,7 +276,7 @@ mod tests {
     #[test]
     fn a_marker_expires_and_does_not_survive_a_reboot() {
         let checked = Duration::from_secs(500);
-        let marker = Marker {
+        let marker = PromotionMarker {
             boot: "a".into(),
             checked,
             process_name: String::new(),

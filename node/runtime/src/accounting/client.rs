@@ -25,7 +25,7 @@ pub enum Outcome {
 pub type Delivery = Pin<Box<dyn Future<Output = Outcome> + Send>>;
 
 /// The RADIUS client as used by accounting. All methods reflect the current configuration.
-pub trait Courier: Send + Sync + 'static {
+pub trait AccountingClient: Send + Sync + 'static {
     /// Returns the server groups that have accounting servers.
     fn groups(&self) -> Vec<String>;
     /// Returns whether the sessions of this server group get accounting records.

@@ -25,10 +25,10 @@ use holdfast_telemetry::throttled;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
-use crate::table::Common;
-use crate::traffic::counter_files::{FILE, Figures, KEPT_FILE};
+use crate::table::RuntimeHandles;
+use crate::traffic::counter_files::{CounterFiles, FILE, KEEPER_FILE};
 use crate::traffic::tally::Incarnation;
-use crate::traffic::{Reports, Sums, Totals};
+use crate::traffic::{CounterStore, Sums, Totals};
 
 const LOG_TARGET: &str = "holdfast::accounting::checkpoint";
 
@@ -44,7 +44,7 @@ const INTERVAL_PER_SESSION: Duration = Duration::from_micros(40);
 /// A member that has connected gets its report early, but at least this long after the previous one.
 const EARLY_REPORT_PAUSE: Duration = Duration::from_millis(250);
 
-/// See [`Checkpoint::missing_reports`].
+/// See [`CounterCheckpoint::missing_reports`].
 const REPORTS_MISSED: u32 = 4;
 
 /// How long a report waits for the table's thread, which hangs while the disk stalls.
@@ -60,14 +60,14 @@ const GATHER_PAUSE: Duration = Duration::from_millis(250);
 /// A file is synced in pieces of this size, because the syncs of the Raft log may have to wait for each.
 const SYNC_BYTES: usize = 1 << 20;
 
-/// See [`Checkpoint::update`].
+/// See [`CounterCheckpoint::update`].
 const UPDATE_SESSIONS_MAX: usize = 131_072;
 
 /// Rounds after which a new process has the other members' counters. They send these to a reconnected member
 /// in their own next round.
-const OTHERS_HEARD: u32 = 3;
+const ROUNDS_UNTIL_COMPLETE: u32 = 3;
 
-/// See [`Checkpoint::refresh`].
+/// See [`CounterCheckpoint::refresh`].
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 const REFRESH_SESSIONS_MAX: usize = 5_000;
 
@@ -75,17 +75,17 @@ const REFRESH_SESSIONS_MAX: usize = 5_000;
 const OTHERS_FILE: &str = "counters-of-others";
 
 /// The target and the minimum period over which a traffic rate is averaged.
-const RATE_OVER: Duration = Duration::from_secs(10);
-const RATE_OVER_LEAST: Duration = Duration::from_secs(4);
+const RATE_PERIOD: Duration = Duration::from_secs(10);
+const RATE_PERIOD_MIN: Duration = Duration::from_secs(4);
 
 /// The totals of all sessions, with the time since boot at which they were taken.
 #[derive(Debug, Default)]
-struct Reading {
+struct TotalsSnapshot {
     at: Duration,
     sums: Arc<Sums>,
 }
 
-impl Reading {
+impl TotalsSnapshot {
     fn of(&self, id: &str) -> Totals {
         self.sums.get(id).unwrap_or_default().shown
     }
@@ -103,9 +103,9 @@ type OpenStops = (Vec<Arc<Owed>>, u64);
 
 /// Collects, reports and persists the traffic counters of all sessions.
 #[derive(Debug)]
-pub struct Checkpoint {
-    common: Common,
-    reports: Arc<Reports>,
+pub struct CounterCheckpoint {
+    common: RuntimeHandles,
+    reports: Arc<CounterStore>,
     loaded_at: Duration,
     /// Held for a whole round, so that older totals never replace newer ones.
     round: Arc<tokio::sync::Mutex<Round>>,
@@ -116,15 +116,15 @@ pub struct Checkpoint {
     /// When [`Self::refresh`] was last due.
     refreshed: Mutex<Duration>,
     /// The published totals by Acct-Session-Id, including the other members' reports.
-    shown: Mutex<Reading>,
+    shown: Mutex<TotalsSnapshot>,
     /// An earlier snapshot, from which rates are computed.
-    earlier: Mutex<Reading>,
+    earlier: Mutex<TotalsSnapshot>,
 }
 
-impl Checkpoint {
+impl CounterCheckpoint {
     /// Loads the counters that the previous process wrote. An unreadable file loses past counts, but no
     /// session.
-    pub fn load(common: Common) -> Self {
+    pub fn load(common: RuntimeHandles) -> Self {
         let folder = common.config.load().node.data_dir.clone();
         let published = common.table.published();
         let incarnation = Incarnation {
@@ -138,7 +138,7 @@ impl Checkpoint {
             .map_or_else(Arc::default, |members| members.exchange().reports.clone());
         read(&folder.join(FILE), |text| reports.restore_own(identity, text));
         // This file is empty until a keeper has written to it.
-        read(&folder.join(KEPT_FILE), |text| {
+        read(&folder.join(KEEPER_FILE), |text| {
             text.is_empty() || reports.restore_own(identity, text)
         });
         read(&folder.join(OTHERS_FILE), |text| reports.restore(text));
@@ -185,11 +185,12 @@ impl Checkpoint {
     /// Returns whether [`Self::totals`] are at least as high as any totals reported before. Just after a
     /// process start, they may be lower.
     pub fn is_complete(&self) -> bool {
-        let needed = self.common.members.as_ref().map_or(1, |_| OTHERS_HEARD);
+        let needed = self.common.members.as_ref().map_or(1, |_| ROUNDS_UNTIL_COMPLETE);
         self.written.load(Relaxed) >= needed
     }
 
-    /// Writes the totals only if that is cheap, so that frequent queries cannot keep the table's thread and the disk busy.
+    /// Writes the totals only if that is cheap, so that frequent queries cannot keep the table's thread and
+    /// the disk busy.
     pub async fn refresh(self: &Arc<Self>) {
         let now = clock::since_boot();
         // Rate-limit attempts rather than successes, so that neither parallel requests nor a full disk cause
@@ -260,7 +261,7 @@ impl Checkpoint {
             throttled!(warn, target: LOG_TARGET, %error, "cannot write the traffic counter checkpoint; {effect}");
             is_reported.then_some(())?;
         }
-        self.show(round.reported.clone());
+        self.publish(round.reported.clone());
         Some(())
     }
 
@@ -283,7 +284,7 @@ impl Checkpoint {
     fn count_ended(&self, counted: &mut Vec<(CompactString, Totals)>, stops: Option<&OpenStops>) {
         let Some((stops, _)) = stops else {
             // Without the table, any session may still need its Stop.
-            let departed = self.common.directory.departed().into_iter();
+            let departed = self.common.directory.ended_session_counters().into_iter();
             counted.extend(departed.map(|(id, shared)| (id.into(), totals(&shared.totals()))));
             return counted.extend(self.reports.ids().into_iter().map(|id| (id, Totals::default())));
         };
@@ -307,7 +308,7 @@ impl Checkpoint {
             .members
             .as_ref()
             .map(|members| (members, members.plan_report(self.interval())));
-        let Figures { text, others, sums } = Figures::of(&self.reports, counted.into_iter());
+        let CounterFiles { text, others, sums } = CounterFiles::of(&self.reports, counted.into_iter());
         let mut files = vec![(FILE, text)];
         if let Some((members, plan)) = planned {
             members.send_report(
@@ -349,18 +350,18 @@ impl Checkpoint {
             let _writing = writing;
             files
                 .into_iter()
-                .try_for_each(|(name, text)| replace(&folder.join(name), &text))
+                .try_for_each(|(name, text)| replace_file(&folder.join(name), &text))
         };
         spawn_blocking(write).await?
     }
 
-    fn show(&self, sums: Arc<Sums>) {
+    fn publish(&self, sums: Arc<Sums>) {
         let at = clock::since_boot();
-        let before = std::mem::replace(&mut *lock(&self.shown), Reading { at, sums });
+        let before = std::mem::replace(&mut *lock(&self.shown), TotalsSnapshot { at, sums });
         let mut earlier = lock(&self.earlier);
         // Queries can trigger rounds in quick succession, and a rate over so short a time would be
         // meaningless.
-        if at >= earlier.at + RATE_OVER && at >= before.at + RATE_OVER_LEAST {
+        if at >= earlier.at + RATE_PERIOD && at >= before.at + RATE_PERIOD_MIN {
             *earlier = before;
         }
     }
@@ -522,7 +523,7 @@ fn open_stops(table: &Table) -> OpenStops {
     (open.cloned().collect(), table.applied())
 }
 
-fn replace(path: &Path, text: &str) -> io::Result<()> {
+fn replace_file(path: &Path, text: &str) -> io::Result<()> {
     let new: PathBuf = path.with_extension("new");
     let mut file = fs::File::create(&new)?;
     let written = text.as_bytes().chunks(SYNC_BYTES).try_for_each(|piece| {
@@ -542,11 +543,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_replaced_whole() {
+    fn file_is_replaced_without_leaving_a_temporary_file() {
         let folder = tempfile::tempdir().expect("a folder for the test");
         let path = folder.path().join(FILE);
-        replace(&path, "one").expect("the folder is writable");
-        replace(&path, "two").expect("the folder is writable");
+        replace_file(&path, "one").expect("the folder is writable");
+        replace_file(&path, "two").expect("the folder is writable");
         assert_eq!(fs::read_to_string(&path).expect("just written"), "two");
         assert_eq!(fs::read_dir(folder.path()).expect("it is there").count(), 1);
     }

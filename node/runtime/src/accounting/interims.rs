@@ -5,8 +5,8 @@ use std::time::Duration;
 use holdfast_aaa::accounting::{Interim, server_group};
 use holdfast_io::clock;
 
-use super::table_queries::Due;
-use super::{DeliveryTask, Done, table_queries};
+use super::table_queries::DueInterim;
+use super::{DeliveryTask, JobResult, table_queries};
 use crate::traffic::{Totals, exchange};
 
 /// Maximum Interim-Updates created per iteration.
@@ -45,7 +45,7 @@ impl DeliveryTask {
             return;
         }
         let (mut due, checkpoint) = (
-            table_queries::sessions(&self.common, due).await,
+            table_queries::read_due_interims(&self.common, due).await,
             self.checkpoint.clone(),
         );
         due.retain(|due| server_group(&due.session).is_some());
@@ -56,14 +56,14 @@ impl DeliveryTask {
                 .map(|due| due.session.acct_session_id.as_str())
                 .collect();
             let totals = checkpoint.interim_totals(&ids).await;
-            Done::Counted(due, totals)
+            JobResult::Counted(due, totals)
         });
     }
 
-    pub(super) fn send_interims(&mut self, due: Vec<Due>, totals: Option<Vec<Totals>>) {
+    pub(super) fn send_interims(&mut self, due: Vec<DueInterim>, totals: Option<Vec<Totals>>) {
         self.is_counting = false;
         let published = self.common.table.published();
-        let ids = |due: &Due| due.tunnel.id().zip(due.session.id());
+        let ids = |due: &DueInterim| due.tunnel.id().zip(due.session.id());
         let Some(totals) = totals else {
             let at_ms = published.table_ms() + INTERIM_RETRY_MS;
             return due

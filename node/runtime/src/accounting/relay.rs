@@ -1,17 +1,18 @@
 //! Sends an Accounting-Request through another member, and sends those of other members.
 //!
-//! The request travels without a secret over the members' TLS connection. The other member signs it for its own servers.
+//! The request travels without a secret over the members' TLS connection. The other member signs it for its
+//! own servers.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use holdfast_aaa::radius::request::Content;
+use holdfast_aaa::radius::request::RequestContent;
 use holdfast_cluster::NodeId;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
-use super::{Outcome, Servers};
+use super::{DirectClient, Outcome};
 use crate::members::Members;
 use crate::members::topics::{Listener, Topic};
 use crate::peers::Frame;
@@ -43,7 +44,7 @@ struct Requests {
 pub(super) struct Relay {
     /// Weak, because the members own their listeners.
     members: Weak<Members>,
-    servers: Arc<Servers>,
+    servers: Arc<DirectClient>,
     requests: Arc<Mutex<Requests>>,
 }
 
@@ -54,13 +55,13 @@ impl Drop for Pending<'_> {
     fn drop(&mut self) {
         let Self(relay, node, id) = *self;
         if relay.requests().own.remove(&(node, id)).is_some() {
-            relay.tell(node, &Message::Cancel { id });
+            relay.send_message(node, &Message::Cancel { id });
         }
     }
 }
 
 impl Relay {
-    pub(super) fn start(members: &Arc<Members>, servers: Arc<Servers>) -> Self {
+    pub(super) fn start(members: &Arc<Members>, servers: Arc<DirectClient>) -> Self {
         let relay = Self {
             members: Arc::downgrade(members),
             servers,
@@ -72,7 +73,7 @@ impl Relay {
 
     /// Sends a request through `node`, and returns whether a server confirmed it. Never returns if that
     /// member dies.
-    pub(super) async fn send(&self, node: NodeId, group: &str, content: &Content) -> bool {
+    pub(super) async fn send(&self, node: NodeId, group: &str, content: &RequestContent) -> bool {
         let Ok((packet, _)) = content.encode(0, b"", [0; 16]) else {
             return false;
         };
@@ -82,7 +83,7 @@ impl Relay {
         self.requests().own.insert((node, id), reply);
         let _pending = Pending(self, node, id);
         let group = group.to_owned();
-        self.tell(node, &Message::Send { id, group, packet }) && replied.await == Ok(true)
+        self.send_message(node, &Message::Send { id, group, packet }) && replied.await == Ok(true)
     }
 
     fn send_for(&self, from: NodeId, id: u64, group: &str, packet: &[u8]) {
@@ -90,16 +91,16 @@ impl Relay {
         let done = move |outcome| {
             relay.requests().foreign.remove(&(from, id));
             let is_confirmed = outcome == Outcome::Confirmed;
-            relay.tell(from, &Message::Done { id, is_confirmed });
+            relay.send_message(from, &Message::Done { id, is_confirmed });
         };
-        let Some(content) = Content::of_accounting_packet(packet) else {
+        let Some(content) = RequestContent::from_accounting_packet(packet) else {
             return done(Outcome::Unanswered);
         };
         let wanted = Arc::downgrade(self.requests().foreign.entry((from, id)).or_default());
-        self.servers.ask(group, content, TIMEOUT, wanted, done);
+        self.servers.send_request(group, content, TIMEOUT, wanted, done);
     }
 
-    fn tell(&self, node: NodeId, message: &Message) -> bool {
+    fn send_message(&self, node: NodeId, message: &Message) -> bool {
         let order = Topic::Records.encode(&serde_json::to_vec(message).expect("a message has no maps"));
         self.members
             .upgrade()

@@ -1,5 +1,5 @@
 //! Routes each accounting record: directly to a server, through another member, held for later, or discarded.
-//! The fitness assessor chooses the [`Route`].
+//! The fitness assessor chooses the [`AccountingRoute`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,14 +13,14 @@ use holdfast_telemetry::logging::Escaped;
 use holdfast_telemetry::metrics::Counter;
 
 use super::relay::{self, Relay};
-use super::{Courier, Delivery, Outcome, Servers};
-use crate::members::fitness::{Assessor, Route};
-use crate::table::Common;
+use super::{AccountingClient, Delivery, DirectClient, Outcome};
+use crate::members::fitness::{AccountingRoute, FitnessAssessor};
+use crate::table::RuntimeHandles;
 
 const LOG_TARGET: &str = "holdfast::accounting::routed";
 
 /// How often a pending delivery checks whether its route has changed.
-const POLL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long the other member's reply may take after its own timeout.
 const REPLY_MARGIN: Duration = Duration::from_secs(2);
 
@@ -29,17 +29,17 @@ const SETTLED_WITHIN_MS: u64 = 2_000;
 
 /// The accounting client of a running node. It sends each record directly or through another member.
 #[derive(Clone, Debug)]
-pub struct Routed {
-    common: Common,
-    servers: Arc<Servers>,
+pub struct RoutingClient {
+    common: RuntimeHandles,
+    servers: Arc<DirectClient>,
     relay: Option<Relay>,
     /// When this client was created, in table time.
     started_ms: u64,
 }
 
-impl Routed {
+impl RoutingClient {
     /// Creates the client, and starts relaying the records of other members.
-    pub fn new(common: Common, servers: Servers) -> Self {
+    pub fn new(common: RuntimeHandles, servers: DirectClient) -> Self {
         let servers = Arc::new(servers);
         let relay = common
             .members
@@ -54,11 +54,11 @@ impl Routed {
     }
 
     /// Runs `ask` on the fitness assessor. Returns `None` on a standalone node.
-    fn assess<T>(&self, ask: impl FnOnce(&mut Assessor) -> T) -> Option<T> {
+    fn assess<T>(&self, ask: impl FnOnce(&mut FitnessAssessor) -> T) -> Option<T> {
         Some(ask(&mut self.common.members.as_ref()?.fitness()))
     }
 
-    fn knows(&self, group: &str) -> bool {
+    fn is_group_configured(&self, group: &str) -> bool {
         self.common
             .config
             .load()
@@ -67,25 +67,32 @@ impl Routed {
             .any(|server| server.group == group)
     }
 
-    fn route(&self, group: &str) -> Route {
+    fn route(&self, group: &str) -> AccountingRoute {
         match self.servers.accounts(group) {
-            true => self.assess(|it| it.route(group)).unwrap_or(Route::Local),
+            true => self
+                .assess(|it| it.route(group))
+                .unwrap_or(AccountingRoute::Local),
             false => self
-                .assess(|it| it.route_without_server(group, self.knows(group)))
-                .unwrap_or(Route::Discard),
+                .assess(|it| it.route_without_server(group, self.is_group_configured(group)))
+                .unwrap_or(AccountingRoute::Discard),
         }
     }
 
     async fn send(&self, group: &str, request: &Request) -> Outcome {
         loop {
             match self.route(group) {
-                Route::Local => return self.send_directly(group, request).await,
-                Route::Through(node) => return self.send_through(node, group, request).await,
-                Route::Hold if matches!(request, Request::Owed(..)) => tokio::time::sleep(POLL).await,
-                Route::Unaccounted if !matches!(request, Request::Owed(owed, _) if self.is_backlog(owed)) => {
+                AccountingRoute::Local => return self.send_directly(group, request).await,
+                AccountingRoute::Through(node) => return self.send_through(node, group, request).await,
+                AccountingRoute::Hold if matches!(request, Request::Owed(..)) => {
+                    tokio::time::sleep(POLL_INTERVAL).await
+                }
+                AccountingRoute::Unaccounted if !matches!(request, Request::Owed(owed, _) if self.is_backlog(owed)) =>
+                {
                     return Outcome::Discarded;
                 }
-                Route::Unaccounted | Route::Hold | Route::Discard => return self.discard(group, request),
+                AccountingRoute::Unaccounted | AccountingRoute::Hold | AccountingRoute::Discard => {
+                    return self.discard(group, request);
+                }
             }
         }
     }
@@ -94,7 +101,7 @@ impl Routed {
     /// that no late copy follows the session's next record.
     async fn send_directly(&self, group: &str, request: &Request) -> Outcome {
         let tried = clock::since_boot();
-        let detour = |waited| self.assess(|it| it.detour(group, waited)).flatten();
+        let detour = |waited| self.assess(|it| it.fallback_relay(group, waited)).flatten();
         let helper = tokio::select! {
             biased;
             outcome = self.servers.deliver(group, request.clone()) => match outcome {
@@ -108,7 +115,7 @@ impl Routed {
         };
         let outcome = self.send_through(node, group, request).await;
         if outcome == Outcome::Confirmed {
-            self.assess(|it| it.handle_detour_delivered(clock::since_boot(), group, tried));
+            self.assess(|it| it.handle_fallback_delivered(clock::since_boot(), group, tried));
         }
         outcome
     }
@@ -118,7 +125,7 @@ impl Routed {
             (Some(relay), Ok(content)) => (relay, content),
             (_, content) => return content.err().unwrap_or(Outcome::Unanswered),
         };
-        let is_gone = || self.assess(|it| it.note_of(node).is_none()) == Some(true);
+        let is_gone = || self.assess(|it| it.report_of(node).is_none()) == Some(true);
         let is_confirmed = tokio::select! {
             is_confirmed = relay.send(node, group, &content) => is_confirmed,
             () = poll(|| is_gone().then_some(())) => false,
@@ -155,7 +162,7 @@ impl Routed {
     }
 }
 
-impl Courier for Routed {
+impl AccountingClient for RoutingClient {
     fn groups(&self) -> Vec<String> {
         self.servers.groups()
     }
@@ -163,8 +170,8 @@ impl Courier for Routed {
     /// Only a group that is configured without accounting has no records. Those of an unknown group must not vanish.
     fn accounts(&self, group: &str) -> bool {
         self.servers.accounts(group)
-            || !self.knows(group)
-            || self.assess(|it| it.others_account(group)) == Some(true)
+            || !self.is_group_configured(group)
+            || self.assess(|it| it.others_have_accounting_for(group)) == Some(true)
     }
 
     fn is_backlog(&self, owed: &Owed) -> bool {
@@ -202,7 +209,7 @@ impl Courier for Routed {
 
 async fn poll<T>(check: impl Fn() -> Option<T>) -> T {
     loop {
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         if let Some(found) = check() {
             return found;
         }

@@ -8,62 +8,62 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use holdfast_aaa::accounting::Request;
 use holdfast_aaa::accounting::record::{self, Nas};
-use holdfast_aaa::radius::client::{Ask, AskError, Purpose};
-use holdfast_aaa::radius::request::{Content, NasIdentity};
+use holdfast_aaa::radius::client::{Purpose, RadiusRequest, SubmitError};
+use holdfast_aaa::radius::request::{NasIdentity, RequestContent};
 use holdfast_config::Config;
 use tokio::sync::oneshot;
 
-use super::client::{Courier, Delivery, Outcome};
-use crate::radius_sockets::{Answer, NoAnswer, Radius};
+use super::client::{AccountingClient, Delivery, Outcome};
+use crate::radius_sockets::{RadiusFailure, RadiusHandle, RadiusOutcome};
 
 /// How long a Start or Stop is retried across the servers before the group is considered unresponsive.
-const RECORD_PATIENCE: Duration = Duration::from_secs(30);
+const RECORD_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long an Interim-Update is retried.
-const INTERIM_PATIENCE: Duration = Duration::from_secs(10);
+const INTERIM_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long an Accounting-On is retried. It is short, because a copy that arrived after the first session's
 /// Start would end that session.
-const ON_PATIENCE: Duration = Duration::from_secs(2);
+const ACCOUNTING_ON_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long an Accounting-Off is retried. The shutdown waits for it.
-const OFF_PATIENCE: Duration = Duration::from_secs(5);
+const ACCOUNTING_OFF_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The first token of accounting requests, above all tokens of Access-Requests.
-const TOKENS: u64 = 1 << 63;
+const FIRST_TOKEN: u64 = 1 << 63;
 
 /// The first token of the requests sent at shutdown, above all other accounting tokens.
-const LAST_TOKENS: u64 = TOKENS | 1 << 62;
+const FIRST_SHUTDOWN_TOKEN: u64 = FIRST_TOKEN | 1 << 62;
 
 /// The accounting client that sends directly to this node's configured servers.
 #[derive(Debug)]
-pub struct Servers {
+pub struct DirectClient {
     config: Arc<ArcSwap<Config>>,
-    radius: Arc<Radius>,
+    radius: Arc<RadiusHandle>,
     next_token: AtomicU64,
 }
 
-impl Servers {
+impl DirectClient {
     /// Creates the client for normal operation.
-    pub fn new(config: Arc<ArcSwap<Config>>, radius: Arc<Radius>) -> Self {
+    pub fn new(config: Arc<ArcSwap<Config>>, radius: Arc<RadiusHandle>) -> Self {
         Self {
             config,
             radius,
-            next_token: AtomicU64::new(TOKENS),
+            next_token: AtomicU64::new(FIRST_TOKEN),
         }
     }
 
     /// Creates a second client, with its own token range, for the requests at shutdown.
-    pub fn for_the_end(config: Arc<ArcSwap<Config>>, radius: Arc<Radius>) -> Self {
+    pub fn for_the_end(config: Arc<ArcSwap<Config>>, radius: Arc<RadiusHandle>) -> Self {
         Self {
             config,
             radius,
-            next_token: AtomicU64::new(LAST_TOKENS),
+            next_token: AtomicU64::new(FIRST_SHUTDOWN_TOKEN),
         }
     }
 
     /// The attributes of a request, or the outcome of one that cannot be sent.
-    pub(super) fn content(&self, request: &Request) -> Result<Content, Outcome> {
+    pub(super) fn content(&self, request: &Request) -> Result<RequestContent, Outcome> {
         let config = self.config.load();
         // RFC 2867 defines no interim record for tunnel links, and many servers open a new session for an
         // Interim-Update without a Start.
@@ -77,19 +77,19 @@ impl Servers {
             host_name: config.node.host_name.clone(),
             tunnel_links: config.aaa.tunnel_links,
         };
-        record::content(&nas, request).map_err(Outcome::Impossible)
+        record::build_accounting_request(&nas, request).map_err(Outcome::Impossible)
     }
 
     /// Sends a request until it is answered, times out, or `wanted` is gone. `done` must not block.
-    pub(super) fn ask(
+    pub(super) fn send_request(
         &self,
         group: &str,
-        content: Content,
+        content: RequestContent,
         patience: Duration,
         wanted: Weak<()>,
         done: impl FnOnce(Outcome) + Send + 'static,
     ) {
-        let ask = Ask {
+        let ask = RadiusRequest {
             token: self.next_token.fetch_add(1, Relaxed),
             groups: vec![group.into()],
             purpose: Purpose::Accounting,
@@ -98,23 +98,25 @@ impl Servers {
             wanted: Some(wanted),
             lac: None,
         };
-        let taker = move |given: Answer| {
+        let taker = move |given: RadiusOutcome| {
             done(match given {
-                Answer::Reply { .. } => Outcome::Confirmed,
-                Answer::None(NoAnswer::NotAsked(AskError::TooLong(why))) => Outcome::Impossible(why),
-                Answer::None(_) => Outcome::Unanswered,
+                RadiusOutcome::Reply { .. } => Outcome::Confirmed,
+                RadiusOutcome::None(RadiusFailure::NotAsked(SubmitError::TooLong(why))) => {
+                    Outcome::Impossible(why)
+                }
+                RadiusOutcome::None(_) => Outcome::Unanswered,
             });
         };
         self.radius.ask(ask, Box::new(taker));
     }
 }
 
-fn patience(request: &Request) -> Duration {
+fn timeout_for(request: &Request) -> Duration {
     match request {
-        Request::On { .. } => ON_PATIENCE,
-        Request::Off { .. } => OFF_PATIENCE,
-        Request::Owed(..) => RECORD_PATIENCE,
-        Request::Interim(_) => INTERIM_PATIENCE,
+        Request::On { .. } => ACCOUNTING_ON_TIMEOUT,
+        Request::Off { .. } => ACCOUNTING_OFF_TIMEOUT,
+        Request::Owed(..) => RECORD_TIMEOUT,
+        Request::Interim(_) => INTERIM_TIMEOUT,
     }
 }
 
@@ -126,7 +128,7 @@ pub fn interim_interval_s(config: &Config) -> u32 {
     }
 }
 
-impl Courier for Servers {
+impl AccountingClient for DirectClient {
     fn groups(&self) -> Vec<String> {
         let config = self.config.load();
         let mut groups: Vec<_> = config
@@ -157,10 +159,10 @@ impl Courier for Servers {
             Err(outcome) => return Box::pin(async move { outcome }),
         };
         let (wanted, (answer, answered)) = (Arc::new(()), oneshot::channel());
-        self.ask(
+        self.send_request(
             group,
             content,
-            patience(&request),
+            timeout_for(&request),
             Arc::downgrade(&wanted),
             move |outcome| {
                 let _ = answer.send(outcome);

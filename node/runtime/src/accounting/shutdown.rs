@@ -13,20 +13,20 @@ use holdfast_aaa::accounting::Request;
 use holdfast_io::clock;
 use tokio::time::{Instant, sleep};
 
-use super::{Courier, Outcome, Servers};
-use crate::radius_sockets::Radius;
-use crate::table::Common;
+use super::{AccountingClient, DirectClient, Outcome};
+use crate::radius_sockets::RadiusHandle;
+use crate::table::RuntimeHandles;
 
 const LOG_TARGET: &str = "holdfast::accounting::last_records";
 
 /// How long a node waits for its last records to be confirmed.
-const STOPS_PATIENCE: Duration = Duration::from_secs(20);
+const STOPS_TIMEOUT: Duration = Duration::from_secs(20);
 
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The sessions and pending accounting records that remain in the table.
 #[derive(Clone, Copy, Debug)]
-struct Left {
+struct Remaining {
     /// Sessions of all nodes.
     sessions: usize,
     /// Pending records of all nodes.
@@ -39,18 +39,20 @@ struct Left {
 /// stops.
 ///
 /// `others` is the additional time to wait for other nodes that are also stopping.
-pub async fn tell_servers(common: &Common, radius: &Arc<Radius>, others: Duration) {
+pub async fn flush_at_shutdown(common: &RuntimeHandles, radius: &Arc<RadiusHandle>, others: Duration) {
     let begun = Instant::now();
-    let (own_end, whole_end) = (begun + STOPS_PATIENCE, begun + STOPS_PATIENCE + others);
+    let (own_end, whole_end) = (begun + STOPS_TIMEOUT, begun + STOPS_TIMEOUT + others);
     loop {
-        let Some(left) = left(common).await else { return };
+        let Some(left) = count_remaining(common).await else {
+            return;
+        };
         let now = Instant::now();
         if left.sessions == 0 && left.records == 0 {
             break;
         }
-        let others_end = is_whole(common) && is_with_others(common) && now < whole_end;
+        let others_end = is_cluster_stopping(common) && has_connected_peers(common) && now < whole_end;
         if others_end || left.own_records > 0 && now < own_end {
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
             continue;
         }
         if left.own_records > 0 {
@@ -65,25 +67,25 @@ pub async fn tell_servers(common: &Common, radius: &Arc<Radius>, others: Duratio
         return;
     }
     let speaks = common.members.is_none() || common.table.published().leads();
-    if speaks && is_whole(common) {
-        say_off(common, radius).await;
+    if speaks && is_cluster_stopping(common) {
+        send_accounting_off(common, radius).await;
     }
 }
 
 /// Returns whether the whole cluster stops, which means that no other member could take over.
-fn is_whole(common: &Common) -> bool {
+fn is_cluster_stopping(common: &RuntimeHandles) -> bool {
     let members = common.members.as_ref();
     members.is_none_or(|members| !members.could_take_over())
 }
 
-fn is_with_others(common: &Common) -> bool {
+fn has_connected_peers(common: &RuntimeHandles) -> bool {
     let members = common.members.as_ref();
     members.is_some_and(|members| !members.peers().connected().is_empty())
 }
 
-async fn left(common: &Common) -> Option<Left> {
+async fn count_remaining(common: &RuntimeHandles) -> Option<Remaining> {
     let own = common.clone();
-    let look = move |table: &holdfast_cluster::Table| Left {
+    let look = move |table: &holdfast_cluster::Table| Remaining {
         sessions: table.session_count(),
         records: table.outbox_len(),
         own_records: {
@@ -94,8 +96,8 @@ async fn left(common: &Common) -> Option<Left> {
     common.table.ask(look).await
 }
 
-async fn say_off(common: &Common, radius: &Arc<Radius>) {
-    let servers = Servers::for_the_end(common.config.clone(), radius.clone());
+async fn send_accounting_off(common: &RuntimeHandles, radius: &Arc<RadiusHandle>) {
+    let servers = DirectClient::for_the_end(common.config.clone(), radius.clone());
     let unix_s = clock::unix().as_secs();
     for group in servers.groups() {
         let outcome = servers.deliver(&group, Request::Off { unix_s }).await;

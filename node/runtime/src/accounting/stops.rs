@@ -9,13 +9,13 @@ use holdfast_cluster::table::Owed;
 use holdfast_io::clock;
 use holdfast_protocol::SessionIds;
 
-use super::{DeliveryTask, Done, FINALIZING_MAX, Told};
+use super::{DeliveryTask, FINALIZING_MAX, FinalizeResult, JobResult};
 use crate::peers::Frame;
 use crate::traffic::{Totals, reports};
 
 impl DeliveryTask {
     /// Reports this node's final counters for ended sessions to the other members.
-    pub(super) fn close_stops(&mut self) {
+    pub(super) fn report_final_counters(&mut self) {
         let desk = &self.common.table.published().accounting;
         desk.stop_times.expire(clock::since_boot());
         let stops = self.closing.close_records(clock::since_boot());
@@ -86,7 +86,7 @@ impl DeliveryTask {
                 .iter()
                 .map(|owed| owed.session.acct_session_id.as_str())
                 .collect();
-            Done::Gathered(known, checkpoint.gather(&ids).await)
+            JobResult::Gathered(known, checkpoint.gather(&ids).await)
         });
     }
 
@@ -126,7 +126,12 @@ impl DeliveryTask {
             let told = match verdict.await {
                 true => {
                     table
-                        .peek(move |table| asked.into_iter().map(|sequence| told(table, sequence)).collect())
+                        .peek(move |table| {
+                            asked
+                                .into_iter()
+                                .map(|sequence| finalize_result(table, sequence))
+                                .collect()
+                        })
                         .await
                 }
                 false => None,
@@ -134,10 +139,10 @@ impl DeliveryTask {
             let nothing = || {
                 sequences
                     .into_iter()
-                    .map(|sequence| (sequence, Told::Nothing))
+                    .map(|sequence| (sequence, FinalizeResult::Nothing))
                     .collect()
             };
-            Done::Finalized(told.unwrap_or_else(nothing))
+            JobResult::Finalized(told.unwrap_or_else(nothing))
         });
     }
 
@@ -155,10 +160,12 @@ impl DeliveryTask {
     }
 }
 
-fn told(table: &Table, sequence: u64) -> (u64, Told) {
+fn finalize_result(table: &Table, sequence: u64) -> (u64, FinalizeResult) {
     let told = match table.owed(sequence) {
-        None => Told::Gone,
-        Some(owed) => owed.traffic.map_or(Told::Nothing, |_| Told::Final(owed.clone())),
+        None => FinalizeResult::Gone,
+        Some(owed) => owed
+            .traffic
+            .map_or(FinalizeResult::Nothing, |_| FinalizeResult::Final(owed.clone())),
     };
     (sequence, told)
 }

@@ -9,17 +9,17 @@ use holdfast_cluster::table::Owed;
 use holdfast_lns::ride_through::audit::{gets_echoes, has_outlived};
 use holdfast_protocol::SessionIds;
 
-use crate::table::{Common, TableHandle, stop_times};
+use crate::table::{RuntimeHandles, TableHandle, stop_times};
 
 /// An Interim-Update that waits for an audit is due again after this many milliseconds.
 const RETRY_MS: u64 = 5_000;
 
 /// Maximum records per query, so that the table's thread is not blocked for long.
-const PAGE: usize = 4_096;
+const PAGE_SIZE: usize = 4_096;
 
 /// A batch of pending accounting records from the outbox.
 #[derive(Debug)]
-pub(super) struct Page {
+pub(super) struct OutboxPage {
     /// Oldest first.
     pub records: Vec<Arc<Owed>>,
     /// The sequence number at which the next page starts.
@@ -37,20 +37,20 @@ pub(super) struct Page {
 }
 
 /// Reads a page of records, starting at the sequence number `from`.
-pub(super) async fn page(table: &TableHandle, from: u64) -> Option<Page> {
+pub(super) async fn read_page(table: &TableHandle, from: u64) -> Option<OutboxPage> {
     let handle = table.clone();
     let read = move |table: &holdfast_cluster::Table| {
         // A Stop must not be finalized before this node has recorded its session's last activity.
-        let end = handle.published().accounting.followed_before();
+        let end = handle.published().accounting.processed_before();
         let records = table.outbox_from(from).take_while(|owed| owed.sequence < end);
-        let records: Vec<_> = records.take(PAGE).cloned().collect();
+        let records: Vec<_> = records.take(PAGE_SIZE).cloned().collect();
         let next_owed = table.next_owed();
-        let is_last = records.len() < PAGE;
+        let is_last = records.len() < PAGE_SIZE;
         let next = match records.last().filter(|_| !is_last) {
             Some(last) => last.sequence + 1,
             None => end,
         };
-        Page {
+        OutboxPage {
             first: table.outbox().next().map_or(next_owed, |owed| owed.sequence),
             length: table.outbox_len(),
             dropped: table.accounting_dropped(),
@@ -65,7 +65,7 @@ pub(super) async fn page(table: &TableHandle, from: u64) -> Option<Page> {
 
 /// A session that is due for an Interim-Update.
 #[derive(Debug)]
-pub(super) struct Due {
+pub(super) struct DueInterim {
     pub tunnel: Arc<TunnelRow>,
     pub session: Arc<SessionRow>,
     /// The table's elapsed time.
@@ -74,10 +74,10 @@ pub(super) struct Due {
 }
 
 /// The rows of those due sessions for which this node sends an Interim-Update now.
-pub(super) async fn sessions(common: &Common, these: Vec<SessionIds>) -> Vec<Due> {
+pub(super) async fn read_due_interims(common: &RuntimeHandles, these: Vec<SessionIds>) -> Vec<DueInterim> {
     let node = common.clone();
     let read = move |table: &holdfast_cluster::Table| {
-        let own = these.iter().filter(|ids| takes_turn(&node, table, **ids));
+        let own = these.iter().filter(|ids| claim_interim(&node, table, **ids));
         let found = own.filter_map(|(tunnel, session)| {
             let is_audited = node
                 .table
@@ -87,7 +87,7 @@ pub(super) async fn sessions(common: &Common, these: Vec<SessionIds>) -> Vec<Due
                 .is_some();
             let tunnel = table.tunnel(*tunnel)?;
             let session = tunnel.session(*session).filter(|row| row.is_open())?;
-            Some(Due {
+            Some(DueInterim {
                 tunnel: tunnel.row().clone(),
                 session: session.clone(),
                 elapsed_ms: table.elapsed_ms(),
@@ -96,7 +96,7 @@ pub(super) async fn sessions(common: &Common, these: Vec<SessionIds>) -> Vec<Due
         });
         found.collect()
     };
-    let due: Vec<Due> = common.table.peek(read).await.unwrap_or_default();
+    let due: Vec<DueInterim> = common.table.peek(read).await.unwrap_or_default();
     // During an audit the other members cannot predict these records, and a next owner's Stop must not be earlier.
     if let Some(members) = &common.members {
         let audited = due.iter().filter(|due| due.is_audited);
@@ -111,7 +111,7 @@ pub(super) async fn sessions(common: &Common, these: Vec<SessionIds>) -> Vec<Due
 
 /// Returns whether this node sends a due session's Interim-Update now. Records the time, because the
 /// session's Stop must not be earlier.
-fn takes_turn(common: &Common, table: &holdfast_cluster::Table, ids: SessionIds) -> bool {
+fn claim_interim(common: &RuntimeHandles, table: &holdfast_cluster::Table, ids: SessionIds) -> bool {
     let published = common.table.published();
     let audit = published.ride_through.audit_of(table, ids.0);
     if !published.owns(ids.0) {

@@ -6,11 +6,13 @@ use std::io;
 
 use holdfast_cluster::log::LOCK_FILE;
 use holdfast_config::Config;
-use holdfast_io::tun::{self, LeftTun};
-use holdfast_io::xdp::{Hook, Succession};
+use holdfast_io::tun::{self, InheritedTun};
+use holdfast_io::xdp::{RestartHandover, XdpAttachment};
 
 use super::connection::{ATTENDED, KeeperConnection, NAME, SHOW};
-use super::descriptors::{self, BEFORE, Kept, LEASE, LEDGER, LOOKUP, PLACE, SLOTS, SOCKET, SUMS, TUN};
+use super::descriptors::{
+    self, BASE_COUNTERS, DescriptorSet, LEASE, LEDGER, LOOKUP, NETWORK_SETUP, SLOTS, SOCKET, TOTALS_FILE, TUN,
+};
 use super::network_setup::NetworkSetup;
 
 const LOG_TARGET: &str = "holdfast::keeper::claim";
@@ -22,23 +24,23 @@ const PROCESSES_MAX: usize = 16;
 /// A starting daemon's connection to the keeper. Open it before locking the data directory: the keeper
 /// releases its descriptors if a process that is not connected takes that lock.
 #[derive(Debug, Default)]
-pub struct Call(Option<KeeperConnection>);
+pub struct PendingClaim(Option<KeeperConnection>);
 
 /// The resources that this daemon adopts from the previous one.
 #[derive(Debug, Default)]
 pub struct Claim {
     /// The TUN interface. Only a standalone node leaves one.
-    pub tun: Option<LeftTun>,
+    pub tun: Option<InheritedTun>,
     /// The L2TP sockets.
     pub sockets: Vec<File>,
     /// The XDP hooks and state for the fast path.
-    pub succession: Succession,
+    pub succession: RestartHandover,
     pub(super) connection: Option<KeeperConnection>,
     /// The leases and counters of earlier daemons whose XDP program is still forwarding.
-    pub(super) earlier: Kept,
+    pub(super) earlier: DescriptorSet,
 }
 
-impl Call {
+impl PendingClaim {
     /// Connects to the keeper, if one is running.
     pub fn place() -> Self {
         let connection = KeeperConnection::connect_to_end(NAME).inspect_err(|error| {
@@ -90,10 +92,12 @@ fn claim(
     lingers: bool,
     is_alone: bool,
 ) -> io::Result<Claim> {
-    let (word, kept) = connection.ask(SHOW, &Kept::default())?;
-    let before = match (kept.one(PLACE), connection.check_user()) {
+    let (word, kept) = connection.ask(SHOW, &DescriptorSet::default())?;
+    let before = match (kept.one(NETWORK_SETUP), connection.check_user()) {
         (Some(before), Ok(())) => before,
-        (Some(_), Err(why)) if word != ATTENDED => return end(connection, Vec::new(), &why.to_string()),
+        (Some(_), Err(why)) if word != ATTENDED => {
+            return stop_previous_forwarding(connection, Vec::new(), &why.to_string());
+        }
         _ => return Ok(Claim::default()),
     };
     let before: Option<NetworkSetup> = serde_json::from_str(&descriptors::text_of(before)?).ok();
@@ -115,14 +119,18 @@ fn claim(
         Some(before) => match before.change_to(&now) {
             Some(change) => change,
             None if kept.one(TUN).is_some_and(is_gone) => "the TUN device was removed",
-            None => return go_on(connection, kept, before),
+            None => return adopt(connection, kept, before),
         },
     };
-    end(connection, kept.hooks(), why)
+    stop_previous_forwarding(connection, kept.hooks(), why)
 }
 
 /// Ends the previous process's forwarding. This process reuses its `hooks`, so that no link is reset.
-fn end(connection: KeeperConnection, hooks: Vec<Hook>, why: &str) -> io::Result<Claim> {
+fn stop_previous_forwarding(
+    connection: KeeperConnection,
+    hooks: Vec<XdpAttachment>,
+    why: &str,
+) -> io::Result<Claim> {
     tracing::info!(target: LOG_TARGET, "stopping the fast path of the previous process: {why}");
     connection.end()?;
     let mut claim = Claim::default();
@@ -130,16 +138,16 @@ fn end(connection: KeeperConnection, hooks: Vec<Hook>, why: &str) -> io::Result<
     Ok(claim)
 }
 
-fn go_on(connection: KeeperConnection, mut kept: Kept, before: NetworkSetup) -> io::Result<Claim> {
+fn adopt(connection: KeeperConnection, mut kept: DescriptorSet, before: NetworkSetup) -> io::Result<Claim> {
     let queue = kept.one(TUN).map(File::try_clone).transpose()?;
     let sockets = kept.all(SOCKET).map(|(_, socket)| socket.try_clone());
     let sockets = sockets.collect::<io::Result<_>>()?;
-    let succession = Succession {
+    let succession = RestartHandover {
         hooks: kept.hooks(),
         is_at_work: queue.is_some(),
-        ..Succession::default()
+        ..RestartHandover::default()
     };
-    kept.retain(&[LEASE, LEDGER, SLOTS, LOOKUP, BEFORE, SUMS]);
+    kept.retain(&[LEASE, LEDGER, SLOTS, LOOKUP, BASE_COUNTERS, TOTALS_FILE]);
     if !succession.is_at_work {
         // The old maps are no longer updated, so stop their forwarding now: the cluster reassigns an address
         // once this node reports that it has applied its release.
@@ -147,7 +155,7 @@ fn go_on(connection: KeeperConnection, mut kept: Kept, before: NetworkSetup) -> 
     }
     let routes = before.routes;
     Ok(Claim {
-        tun: queue.map(|queue| LeftTun { queue, routes }),
+        tun: queue.map(|queue| InheritedTun { queue, routes }),
         sockets,
         succession,
         connection: Some(connection),
@@ -155,8 +163,8 @@ fn go_on(connection: KeeperConnection, mut kept: Kept, before: NetworkSetup) -> 
     })
 }
 
-/// Calls [`Kept::close`], logs any error, and disposes of the old lookup maps.
-pub(super) fn close(earlier: &Kept) {
+/// Calls [`DescriptorSet::close`], logs any error, and disposes of the old lookup maps.
+pub(super) fn close(earlier: &DescriptorSet) {
     if let Err(error) = earlier.close() {
         tracing::warn!(
             target: LOG_TARGET,

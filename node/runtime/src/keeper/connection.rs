@@ -16,7 +16,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::unistd::{User, geteuid};
 use socket2::Socket;
 
-use super::descriptors::Kept;
+use super::descriptors::DescriptorSet;
 
 /// The keeper's socket name. There is one keeper per network namespace.
 pub const NAME: &str = "holdfast-keeper";
@@ -42,7 +42,7 @@ const DESCRIPTORS_MAX: usize = 16_384;
 pub struct KeeperConnection {
     socket: Socket,
     /// The descriptors received so far, until the keyword completes the message.
-    arrived: Kept,
+    arrived: DescriptorSet,
     /// Whether the peer has sent a complete request or reply.
     pub has_spoken: bool,
     /// See [`TIMEOUT`].
@@ -53,26 +53,27 @@ impl KeeperConnection {
     /// Connects to the keeper of this name that runs as root or as this user.
     ///
     /// # Errors
-    /// `ConnectionRefused` if there is none; `PermissionDenied` if there is none and a process of another user listens under the name.
+    /// `ConnectionRefused` if there is none; `PermissionDenied` if there is none and a process of another
+    /// user listens under the name.
     pub fn connect(name: &str) -> io::Result<Self> {
-        Self::of(unix_socket::find(name, unix_socket::is_ours))
+        Self::from_search(unix_socket::find(name, unix_socket::is_trusted_user))
     }
 
     /// Like [`Self::connect`], but root also reaches the packaged service's keeper, in order to end it.
     pub fn connect_to_end(name: &str) -> io::Result<Self> {
-        let search = unix_socket::find(name, unix_socket::is_ours);
+        let search = unix_socket::find(name, unix_socket::is_trusted_user);
         if search.found.is_none()
             && !search.other_users.is_empty()
             && geteuid().is_root()
             && let Ok(Some(service)) = User::from_name(SERVICE_USER)
             && search.other_users.contains(&service.uid.as_raw())
         {
-            return Self::of(unix_socket::find(name, |uid| uid == service.uid.as_raw()));
+            return Self::from_search(unix_socket::find(name, |uid| uid == service.uid.as_raw()));
         }
-        Self::of(search)
+        Self::from_search(search)
     }
 
-    fn of(search: Search) -> io::Result<Self> {
+    fn from_search(search: Search) -> io::Result<Self> {
         match (search.found, search.other_users.first()) {
             (Some(socket), _) => Self::over(socket),
             (None, None) => Err(io::ErrorKind::ConnectionRefused.into()),
@@ -87,7 +88,7 @@ impl KeeperConnection {
         socket.set_nonblocking(false)?;
         Ok(Self {
             socket,
-            arrived: Kept::default(),
+            arrived: DescriptorSet::default(),
             has_spoken: false,
             timeout: TIMEOUT,
         })
@@ -97,14 +98,14 @@ impl KeeperConnection {
     /// packets, so another user must not get them, and we must not use that user's descriptors.
     pub fn check_user(&self) -> io::Result<()> {
         match unix_socket::peer(&self.socket)? {
-            (uid, _) if unix_socket::is_ours(uid) => Ok(()),
+            (uid, _) if unix_socket::is_trusted_user(uid) => Ok(()),
             (uid, _) => Err(io::Error::other(format!(
                 "the keeper runs as user {uid}; the daemon must run as the same user"
             ))),
         }
     }
 
-    pub fn say(&self, word: &str, kept: &Kept) -> io::Result<()> {
+    pub fn say(&self, word: &str, kept: &DescriptorSet) -> io::Result<()> {
         let deadline = Instant::now() + self.timeout;
         let descriptors = kept.0.iter().map(|(label, file)| (label.as_str(), Some(&**file)));
         for (words, descriptor) in descriptors.chain([(word, None)]) {
@@ -116,7 +117,7 @@ impl KeeperConnection {
 
     /// Receives one message, and blocks unless [`Self::has_news`] is true. Returns the keyword and its
     /// descriptors, or `None` if the keyword has not arrived yet.
-    pub fn hear(&mut self) -> io::Result<Option<(String, Kept)>> {
+    pub fn hear(&mut self) -> io::Result<Option<(String, DescriptorSet)>> {
         let (words, descriptor) = unix_socket::receive(&self.socket)?;
         let Some(descriptor) = descriptor else {
             self.has_spoken = true;
@@ -132,7 +133,7 @@ impl KeeperConnection {
     }
 
     /// Sends a request and waits for the answer.
-    pub fn ask(&mut self, word: &str, kept: &Kept) -> io::Result<(String, Kept)> {
+    pub fn ask(&mut self, word: &str, kept: &DescriptorSet) -> io::Result<(String, DescriptorSet)> {
         let deadline = Instant::now() + self.timeout;
         self.say(word, kept)?;
         loop {
@@ -145,7 +146,7 @@ impl KeeperConnection {
 
     /// Asks the keeper to stop forwarding.
     pub fn end(mut self) -> io::Result<()> {
-        self.ask(END, &Kept::default()).map(drop)
+        self.ask(END, &DescriptorSet::default()).map(drop)
     }
 
     /// Returns whether [`Self::hear`] would not block: a message has arrived, or the peer has disconnected.

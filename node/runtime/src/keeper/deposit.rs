@@ -12,30 +12,33 @@ use arc_swap::ArcSwap;
 use holdfast_cluster::limits::SESSIONS_MAX;
 use holdfast_cluster::log::LOCK_FILE;
 use holdfast_config::Config;
-use holdfast_dataplane::ledger::{self, Ledger, Shape};
+use holdfast_dataplane::ledger::{self, Ledger, LedgerLayout};
 use holdfast_io::shared_memory::{self, Mapping};
 use holdfast_io::{Dataplane, SocketGroup, Tun, clock};
 
 use super::claim::{self, Claim};
 use super::connection::{DONE, END, KEEP, KeeperConnection, NAME};
-use super::descriptors::{BEFORE, HOLD, Kept, LEASE, LEDGER, LOCK, LOOKUP, PLACE, SLOTS, SOCKET, SUMS, TUN};
+use super::descriptors::{
+    BASE_COUNTERS, DescriptorSet, HOLD, LEASE, LEDGER, LOCK, LOOKUP, NETWORK_SETUP, SLOTS, SOCKET,
+    TOTALS_FILE, TUN,
+};
 use super::network_setup::NetworkSetup;
 use super::process;
-use crate::traffic::counter_files::{FILE, KEPT_FILE};
+use crate::traffic::counter_files::{FILE, KEEPER_FILE};
 
 const LOG_TARGET: &str = "holdfast::keeper::deposit";
 
 /// How often to check that the keeper is alive and holds the current descriptors.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The delay before a failed deposit is retried.
-const RETRY: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// The capacity of the counter ledger. It exceeds the session limit, because an ended session keeps its entry
 /// until its accounting Stop has the totals.
 const ACCOUNTS_MAX: usize = 2 * SESSIONS_MAX;
 
 /// What happens to forwarding if this process exits now.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Prospect {
+pub enum LingerStatus {
     /// The fast path is not forwarding.
     #[default]
     Idle,
@@ -47,17 +50,17 @@ pub enum Prospect {
 
 /// The descriptors that this process deposits, apart from those of its fast path.
 #[derive(Debug)]
-pub struct Own {
+pub struct DaemonResources {
     /// The shared memory that holds the sessions' traffic counters.
     pub ledger: Arc<Ledger>,
     /// A random ID that distinguishes this process's descriptors from those of earlier processes.
     number: u64,
-    always: Kept,
+    always: DescriptorSet,
     /// The marker [`HOLD`].
-    hold: Kept,
+    hold: DescriptorSet,
     /// A lease that never expires, for deposits made while no NIC is forwarding. An older keeper would
     /// release such a deposit when the real lease expires.
-    endless_lease: Kept,
+    endless_lease: DescriptorSet,
     tun: Arc<File>,
     folder: PathBuf,
     linger: Duration,
@@ -69,22 +72,22 @@ pub struct Deposit {
     dataplane: Arc<Dataplane>,
     /// `None` once the process ends.
     state: Mutex<Option<State>>,
-    prospect: ArcSwap<Prospect>,
+    prospect: ArcSwap<LingerStatus>,
 }
 
 #[derive(Debug)]
 struct State {
-    own: Own,
+    own: DaemonResources,
     /// The counter files from before this process, and the ledgers and leases of earlier processes that are
     /// still forwarding.
-    earlier: Kept,
+    earlier: DescriptorSet,
     connection: Option<KeeperConnection>,
     /// The descriptors that the connected keeper currently holds.
-    given: Kept,
+    given: DescriptorSet,
     retry_at: Duration,
 }
 
-impl Own {
+impl DaemonResources {
     /// Creates the ledger and duplicates the descriptors. Call it before the sockets and the TUN are passed
     /// to the packet threads.
     ///
@@ -92,21 +95,21 @@ impl Own {
     /// The process is out of file descriptors or memory.
     pub fn new(config: &Config, sockets: &SocketGroup, tun: &Tun) -> io::Result<Self> {
         let (number, folder) = (rand::random(), config.node.data_dir.clone());
-        let shape = Shape {
+        let shape = LedgerLayout {
             shards: sockets.shards(),
             pairs: holdfast_io::xdp::capacity(config).pairs() as usize,
         };
         let (file, lines) = (shared_memory::file(LEDGER)?, shape.lines(ACCOUNTS_MAX));
         file.set_len((lines * size_of::<ledger::CacheLine>()) as u64)?;
         let ledger = Ledger::new(Mapping::of(&file, lines)?.for_good(), shape);
-        let mut always = Kept::default();
+        let mut always = DescriptorSet::default();
         always.add(format!("{LEDGER} {number}"), file);
         always.add(LOCK, File::open(folder.join(LOCK_FILE))?);
-        always.add_text(PLACE, &serde_json::to_vec(&NetworkSetup::of(config))?)?;
+        always.add_text(NETWORK_SETUP, &serde_json::to_vec(&NetworkSetup::of(config))?)?;
         for socket in sockets.descriptors() {
             always.add(SOCKET, File::from(socket.try_clone_to_owned()?));
         }
-        let (mut hold, mut endless_lease) = (Kept::default(), Kept::default());
+        let (mut hold, mut endless_lease) = (DescriptorSet::default(), DescriptorSet::default());
         hold.add_text(HOLD, &[])?;
         endless_lease.add_endless_lease()?;
         Ok(Self {
@@ -123,19 +126,22 @@ impl Own {
 
     /// Copies the counter files, which must not contain this process's traffic yet. An unreadable file is
     /// treated as empty, as in the checkpoint.
-    fn counted_before(&self) -> io::Result<Kept> {
-        let mut kept = Kept::default();
-        for name in [FILE, KEPT_FILE] {
-            kept.add_text(BEFORE, &fs::read(self.folder.join(name)).unwrap_or_default())?;
+    fn snapshot_counter_files(&self) -> io::Result<DescriptorSet> {
+        let mut kept = DescriptorSet::default();
+        for name in [FILE, KEEPER_FILE] {
+            kept.add_text(
+                BASE_COUNTERS,
+                &fs::read(self.folder.join(name)).unwrap_or_default(),
+            )?;
         }
-        let path = self.folder.join(KEPT_FILE);
+        let path = self.folder.join(KEEPER_FILE);
         match OpenOptions::new()
             .write(true)
             .create(true)
             .truncate(false)
             .open(&path)
         {
-            Ok(file) => kept.add(SUMS, file),
+            Ok(file) => kept.add(TOTALS_FILE, file),
             Err(error) => tracing::warn!(
                 target: LOG_TARGET,
                 path = %path.display(), %error,
@@ -153,15 +159,15 @@ impl Deposit {
     ///
     /// # Errors
     /// The process is out of threads, file descriptors or memory.
-    pub fn start(own: Own, claim: Claim, dataplane: Arc<Dataplane>) -> io::Result<Arc<Self>> {
+    pub fn start(own: DaemonResources, claim: Claim, dataplane: Arc<Dataplane>) -> io::Result<Arc<Self>> {
         let state = State {
             earlier: match claim.earlier.is_empty() {
-                true => own.counted_before()?,
+                true => own.snapshot_counter_files()?,
                 false => claim.earlier,
             },
             own,
             connection: claim.connection,
-            given: Kept::default(),
+            given: DescriptorSet::default(),
             retry_at: Duration::ZERO,
         };
         let deposit = Arc::new(Self {
@@ -173,8 +179,8 @@ impl Deposit {
         std::thread::Builder::new()
             .name("deposit".into())
             .spawn(move || {
-                while seen.upgrade().map(|deposit| deposit.look()).is_some() {
-                    std::thread::sleep(LOOK);
+                while seen.upgrade().map(|deposit| deposit.sync_with_keeper()).is_some() {
+                    std::thread::sleep(POLL_INTERVAL);
                 }
             })?;
         Ok(deposit)
@@ -193,30 +199,31 @@ impl Deposit {
         if let Some(fast) = self.dataplane.fast() {
             fast.wait_until_loaded();
             // Give the keeper our counters before they start counting.
-            self.look();
+            self.sync_with_keeper();
             fast.take_over();
         }
         if let Some(state) = &mut *self.state() {
             claim::close(&state.earlier);
-            state.earlier = state.own.counted_before()?;
+            state.earlier = state.own.snapshot_counter_files()?;
         }
-        self.look();
+        self.sync_with_keeper();
         tracing::info!(target: LOG_TARGET, "fast path: took over forwarding and counters from the previous process");
         Ok(())
     }
 
     /// Returns what would happen to forwarding if this process exited, as of the last poll.
-    pub fn prospect(&self) -> Prospect {
-        Prospect::clone(&self.prospect.load())
+    pub fn prospect(&self) -> LingerStatus {
+        LingerStatus::clone(&self.prospect.load())
     }
 
     /// Returns whether the node would keep forwarding without this process: it is standalone, and the keeper
     /// holds all descriptors.
     pub fn stands_in(&self) -> bool {
-        matches!(self.prospect(), Prospect::GoesOn(_)) && self.dataplane.forwards_for_ever()
+        matches!(self.prospect(), LingerStatus::GoesOn(_)) && self.dataplane.forwards_for_ever()
     }
 
-    /// Ends forwarding and saves the counters. The keeper goes on holding the hooks whose closing would reset a link. Blocks.
+    /// Ends forwarding and saves the counters. The keeper goes on holding the hooks whose closing would reset
+    /// a link. Blocks.
     pub fn end(&self) {
         if let Some(fast) = self.dataplane.fast() {
             fast.suspend(true);
@@ -229,17 +236,20 @@ impl Deposit {
         let _ = state
             .connection
             .as_mut()
-            .map(|connection| connection.ask(END, &Kept::default()));
+            .map(|connection| connection.ask(END, &DescriptorSet::default()));
         if links.is_empty() {
             return;
         }
         // `END` has also ended the endless lease, if the keeper had it.
-        if let Err(error) = links.add_endless_lease().and_then(|()| state.give(links)) {
+        if let Err(error) = links
+            .add_endless_lease()
+            .and_then(|()| state.send_to_keeper(links))
+        {
             tracing::warn!(target: LOG_TARGET, "keeper: the XDP program is detached, which resets the links: {error}");
         }
     }
 
-    fn look(&self) {
+    fn sync_with_keeper(&self) {
         let mut state = self.state();
         let Some(state) = state
             .as_mut()
@@ -248,14 +258,14 @@ impl Deposit {
             return;
         };
         let loaded = self.dataplane.fast().filter(|fast| fast.maps().is_some());
-        let wanted = state.wanted(&self.dataplane);
-        let now = state.give(wanted).unwrap_or_else(|error| {
-            state.retry_at = clock::since_boot() + RETRY;
-            Prospect::Ends(error.to_string())
+        let wanted = state.descriptors_to_deposit(&self.dataplane);
+        let now = state.send_to_keeper(wanted).unwrap_or_else(|error| {
+            state.retry_at = clock::since_boot() + RETRY_DELAY;
+            LingerStatus::Ends(error.to_string())
         });
         let Some(fast) = loaded else { return };
         fast.note_deposited();
-        if *self.prospect.swap(Arc::new(now.clone())) != now && now != Prospect::Idle {
+        if *self.prospect.swap(Arc::new(now.clone())) != now && now != LingerStatus::Idle {
             tracing::info!(target: LOG_TARGET, "keeper: {now}");
         }
     }
@@ -271,8 +281,8 @@ impl State {
     }
 
     /// This process's permanent descriptors, those of earlier processes, and the hooks.
-    fn with_hooks(&self, dataplane: &Dataplane) -> Kept {
-        let mut kept = Kept([&self.own.always.0[..], &self.earlier.0].concat());
+    fn with_hooks(&self, dataplane: &Dataplane) -> DescriptorSet {
+        let mut kept = DescriptorSet([&self.own.always.0[..], &self.earlier.0].concat());
         if let Some(fast) = dataplane.fast() {
             fast.hooks().into_iter().for_each(|hook| kept.add_hook(hook));
             if fast.needs_hooks_held() {
@@ -284,9 +294,9 @@ impl State {
 
     /// Returns the descriptors that the keeper must hold. If the fast path is not forwarding, the sockets and
     /// the TUN are omitted, so they close with this process.
-    fn wanted(&self, dataplane: &Dataplane) -> Kept {
+    fn descriptors_to_deposit(&self, dataplane: &Dataplane) -> DescriptorSet {
         let Some(fast) = dataplane.fast() else {
-            return Kept::default();
+            return DescriptorSet::default();
         };
         let mut kept = self.with_hooks(dataplane);
         if let Some(maps) = fast.maps() {
@@ -296,7 +306,7 @@ impl State {
         }
         if fast.is_broken() || !kept.hooks().iter().any(|hook| hook.is_open) {
             if kept.links().is_empty() {
-                return Kept::default();
+                return DescriptorSet::default();
             }
             // Keep the lease and the counters, because a NIC may start forwarding before the next deposit.
             kept.0.retain(|(label, _)| label != SOCKET);
@@ -310,7 +320,7 @@ impl State {
         kept
     }
 
-    fn give(&mut self, wanted: Kept) -> io::Result<Prospect> {
+    fn send_to_keeper(&mut self, wanted: DescriptorSet) -> io::Result<LingerStatus> {
         let given = std::mem::take(&mut self.given);
         // The keeper never sends unsolicited messages, so a readable socket means that it has exited.
         let connection = self.connection.take().filter(|connection| !connection.has_news());
@@ -318,7 +328,7 @@ impl State {
             connection
                 .map(|mut connection| connection.ask(KEEP, &wanted))
                 .transpose()?;
-            return Ok(Prospect::Idle);
+            return Ok(LingerStatus::Idle);
         }
         let has_all = connection.is_some() && given.is(&wanted);
         let mut connection = connection.map_or_else(find_keeper, Ok)?;
@@ -329,8 +339,8 @@ impl State {
         }
         (self.connection, self.given) = (Some(connection), wanted);
         Ok(match self.given.forwards() {
-            true => Prospect::GoesOn(self.own.linger),
-            false => Prospect::Idle,
+            true => LingerStatus::GoesOn(self.own.linger),
+            false => LingerStatus::Idle,
         })
     }
 }
@@ -347,7 +357,7 @@ fn find_keeper() -> io::Result<KeeperConnection> {
     })
 }
 
-impl std::fmt::Display for Prospect {
+impl std::fmt::Display for LingerStatus {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Idle => Ok(()),

@@ -11,9 +11,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, SystemTime};
 
-use holdfast_dataplane::ledger::{self, CacheLine, Counts, Shape};
+use holdfast_dataplane::ledger::{self, CacheLine, Counts, LedgerLayout};
 use holdfast_io::shared_memory::{self, Mapping};
-use holdfast_io::xdp::{Hook, wait_for_packets};
+use holdfast_io::xdp::{XdpAttachment, wait_for_packets};
 
 use crate::traffic::{Totals, counter_files};
 
@@ -21,7 +21,7 @@ use crate::traffic::{Totals, counter_files};
 /// to.
 pub const LOCK: &str = "lock";
 /// A [`super::network_setup::NetworkSetup`] as JSON.
-pub const PLACE: &str = "place";
+pub const NETWORK_SETUP: &str = "place";
 /// An L2TP socket. The sockets keep the order of their `SO_REUSEPORT` groups.
 pub const SOCKET: &str = "socket";
 /// The TUN interface of a standalone node.
@@ -40,15 +40,15 @@ pub const SLOTS: &str = "slots";
 pub const LOOKUP: &str = "lookup";
 /// A copy of a counter file from before the first of these processes started counting. The checkpoint comes
 /// first.
-pub const BEFORE: &str = "before";
+pub const BASE_COUNTERS: &str = "before";
 /// The file to which the counter totals are written when forwarding ends.
-pub const SUMS: &str = "sums";
+pub const TOTALS_FILE: &str = "sums";
 
 /// A list of labelled file descriptors.
 #[derive(Clone, Debug, Default)]
-pub struct Kept(pub Vec<(String, Arc<File>)>);
+pub struct DescriptorSet(pub Vec<(String, Arc<File>)>);
 
-impl Kept {
+impl DescriptorSet {
     pub fn add(&mut self, label: impl Into<String>, descriptor: impl Into<Arc<File>>) {
         self.0.push((label.into(), descriptor.into()));
     }
@@ -61,7 +61,7 @@ impl Kept {
         Ok(())
     }
 
-    pub fn add_hook(&mut self, hook: Hook) {
+    pub fn add_hook(&mut self, hook: XdpAttachment) {
         self.add(format!("{HOOK} {} {}", hook.card, hook.is_open), hook.link);
     }
 
@@ -75,7 +75,7 @@ impl Kept {
     pub fn links(&self) -> Self {
         let mut links = self.clone();
         links.retain(if self.one(HOLD).is_some() {
-            &[LOCK, PLACE, HOOK, HOLD]
+            &[LOCK, NETWORK_SETUP, HOOK, HOLD]
         } else {
             &[]
         });
@@ -112,10 +112,10 @@ impl Kept {
         self.0.retain(|(label, _)| kinds.contains(&split(label).0));
     }
 
-    pub fn hooks(&self) -> Vec<Hook> {
+    pub fn hooks(&self) -> Vec<XdpAttachment> {
         let hook = |(rest, link): (&str, &Arc<File>)| {
             let (card, is_open) = split(rest);
-            Some(Hook {
+            Some(XdpAttachment {
                 card: card.parse().ok()?,
                 link: link.clone(),
                 is_open: is_open.parse().ok()?,
@@ -151,7 +151,9 @@ impl Kept {
     pub fn close(&self) -> io::Result<()> {
         self.leases().for_each(|lease| lease[0].0[0].store(0, Relaxed));
         wait_for_packets();
-        let Some(file) = self.one(SUMS) else { return Ok(()) };
+        let Some(file) = self.one(TOTALS_FILE) else {
+            return Ok(());
+        };
         let text = counter_files::to_text(&self.sums()?);
         file.set_len(0)?;
         file.write_all_at(text.as_bytes(), 0)?;
@@ -166,16 +168,18 @@ impl Kept {
     /// included, so sessions whose accounting is complete drop out.
     fn sums(&self) -> io::Result<HashMap<String, Totals>> {
         let parse = |file: &File| text_of(file).map(|text| counter_files::salvage(&text).0);
-        let mut files = self.all(BEFORE).map(|(_, file)| parse(file).unwrap_or_default());
+        let mut files = self
+            .all(BASE_COUNTERS)
+            .map(|(_, file)| parse(file).unwrap_or_default());
         let mut sums = files.next().unwrap_or_default();
-        let before = counter_files::highest(files);
+        let before = counter_files::merge_highest(files);
         for (id, totals) in &before {
             if let Some(sum) = sums.get_mut(id) {
                 *sum = sum.highest(*totals);
             }
         }
         for (process, ledger) in self.all(LEDGER) {
-            for (id, [rx_packets, rx_octets, tx_packets, tx_octets]) in self.counted(process, ledger)? {
+            for (id, [rx_packets, rx_octets, tx_packets, tx_octets]) in self.read_ledger(process, ledger)? {
                 let sum = sums
                     .entry(id)
                     .or_insert_with_key(|id| before.get(id).copied().unwrap_or_default());
@@ -192,9 +196,9 @@ impl Kept {
         Ok(sums)
     }
 
-    fn counted(&self, process: &str, ledger: &File) -> io::Result<Vec<(String, Counts)>> {
+    fn read_ledger(&self, process: &str, ledger: &File) -> io::Result<Vec<(String, Counts)>> {
         let lines = Mapping::of(ledger, ledger.metadata()?.len() as usize / size_of::<CacheLine>())?;
-        let shape = Shape::of(&lines)
+        let shape = LedgerLayout::of(&lines)
             .ok_or_else(|| io::Error::other("the counters were written by a newer version"))?;
         let slots = self.all(SLOTS).find(|(of, _)| *of == process);
         let slots = slots

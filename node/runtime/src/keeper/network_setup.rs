@@ -68,14 +68,14 @@ mod tests {
     const STORED: &str = r#"{"listen":["192.0.2.1:1701"],"tun":"lns0","address":"100.64.0.1","offload":true,
         "anycast":[["192.0.2.9"],200],"routes":["100.64.0.0/16"]}"#;
 
-    fn with(changes: &[(&str, &str)]) -> NetworkSetup {
+    fn setup_with(changes: &[(&str, &str)]) -> NetworkSetup {
         let change = |text: String, (from, to): &(&str, &str)| text.replace(from, to);
         serde_json::from_str(&changes.iter().fold(STORED.to_owned(), change)).expect("a place")
     }
 
     #[test]
-    fn pools_may_change_and_nothing_else() {
-        assert_eq!(with(&[]).change_to(&with(&[("/16", "/15")])), None);
+    fn only_pool_changes_allow_adoption() {
+        assert_eq!(setup_with(&[]).change_to(&setup_with(&[("/16", "/15")])), None);
         for change in [
             ("1701", "1702"),
             ("lns0", "lns1"),
@@ -83,13 +83,16 @@ mod tests {
             ("true", "false"),
             ("200", "201"),
         ] {
-            assert!(with(&[]).change_to(&with(&[change])).is_some(), "{change:?}");
+            assert!(
+                setup_with(&[]).change_to(&setup_with(&[change])).is_some(),
+                "{change:?}"
+            );
         }
     }
 
     #[test]
     fn another_node_needs_its_own_tun_and_port() {
-        let is_in_way = |changes: &[(&str, &str)]| with(&[]).is_in_way_of(&with(changes));
+        let is_in_way = |changes: &[(&str, &str)]| setup_with(&[]).is_in_way_of(&setup_with(changes));
         let (tun, port) = (("lns0", "lns1"), ("1701", "1702"));
         assert!(is_in_way(&[tun]) && is_in_way(&[port]) && is_in_way(&[tun, ("192.0.2.1", "0.0.0.0")]));
         assert!(!is_in_way(&[tun, port]) && !is_in_way(&[tun, ("192.0.2.1", "192.0.2.2")]));

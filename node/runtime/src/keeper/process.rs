@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 use caps::CapSet;
 use holdfast_io::anycast::parent_process::CHILD_OPTION;
 use holdfast_io::clock;
-use holdfast_io::process::auxiliary_process::{self, say};
+use holdfast_io::process::auxiliary_process::{self, log_to_stderr};
 use holdfast_io::process::{service_manager, unix_socket};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -19,16 +19,16 @@ use nix::sys::signal::Signal;
 use socket2::Socket;
 
 use super::connection::{ATTENDED, DONE, END, KEEP, KeeperConnection, NAME, SHOW, TAKEN};
-use super::descriptors::{Kept, LOCK, SOCKET};
+use super::descriptors::{DescriptorSet, LOCK, SOCKET};
 
 /// The process name. It does not contain "holdfast", so that `pkill holdfast` stops only the daemon.
-const TITLE: &std::ffi::CStr = c"lns-keeper";
+const PROCESS_NAME: &std::ffi::CStr = c"lns-keeper";
 /// The maximum number of connections: the daemon, and a few commands.
 const CONNECTIONS_MAX: usize = 16;
 /// How often the lease and the data directory are checked while no daemon is connected.
-const LOOK_MS: u8 = 20;
+const POLL_INTERVAL_MS: u8 = 20;
 /// How long a keeper that a daemon has spawned waits for that daemon to connect.
-const FIRST_WORD: Duration = Duration::from_secs(10);
+const FIRST_CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
 const LINKS_STAY: &str = "the XDP program stays attached without forwarding, so that the next start resets no link; \
                           \"holdfast keeper --end\" detaches it";
 
@@ -39,7 +39,7 @@ const LINKS_STAY: &str = "the XDP program stays attached without forwarding, so 
 /// `AddrInUse` if a keeper is already running.
 pub fn run(is_spawned: bool) -> io::Result<()> {
     let mut keeper = Keeper::listen(NAME)?;
-    prctl::set_name(TITLE)?;
+    prctl::set_name(PROCESS_NAME)?;
     for set in [CapSet::Effective, CapSet::Permitted] {
         caps::clear(None, set).map_err(io::Error::other)?;
     }
@@ -48,10 +48,10 @@ pub fn run(is_spawned: bool) -> io::Result<()> {
     if is_spawned {
         // Detach from the daemon: leave its process group, and stop being its child.
         nix::unistd::daemon(false, false)?;
-        keeper.idle_until = Some(clock::since_boot() + FIRST_WORD);
+        keeper.idle_until = Some(clock::since_boot() + FIRST_CONNECTION_TIMEOUT);
     }
     let signals = auxiliary_process::signals([Signal::SIGTERM, Signal::SIGINT])?;
-    service_manager::started();
+    service_manager::notify_ready();
     keeper.serve(signals.as_fd())
 }
 
@@ -64,7 +64,7 @@ pub fn end() -> io::Result<bool> {
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => return Ok(false),
         connection => connection?,
     };
-    let (word, kept) = connection.ask(SHOW, &Kept::default())?;
+    let (word, kept) = connection.ask(SHOW, &DescriptorSet::default())?;
     if word == ATTENDED {
         return Err(io::Error::other("the daemon is running; stop it first"));
     }
@@ -86,7 +86,7 @@ pub(super) fn spawn() -> io::Result<()> {
     }
     let mut command = Command::new("/proc/self/exe");
     command
-        .arg0(&*TITLE.to_string_lossy())
+        .arg0(&*PROCESS_NAME.to_string_lossy())
         .args(["keeper", "--spawned"]);
     // The environment may contain secrets.
     let ended = command.env_clear().stdin(Stdio::null()).output()?;
@@ -102,8 +102,8 @@ pub(super) struct Keeper {
     connections: Vec<KeeperConnection>,
     /// The total number of connections refused because of [`CONNECTIONS_MAX`].
     turned_away: usize,
-    kept: Kept,
-    /// The value of [`Kept::taken_at`] at the last request. A change means that another process has locked
+    kept: DescriptorSet,
+    /// The value of [`DescriptorSet::taken_at`] at the last request. A change means that another process has locked
     /// the data directory.
     taken_at: Option<SystemTime>,
     /// After this time, the keeper exits as soon as it is idle. `None` means never.
@@ -116,7 +116,7 @@ impl Keeper {
             listener: unix_socket::listen(name)?,
             connections: Vec::new(),
             turned_away: 0,
-            kept: Kept::default(),
+            kept: DescriptorSet::default(),
             taken_at: None,
             idle_until: None,
         })
@@ -125,17 +125,17 @@ impl Keeper {
     /// Serves requests until `stop` becomes readable.
     pub(super) fn serve(mut self, stop: BorrowedFd<'_>) -> io::Result<()> {
         loop {
-            let is_stopped = self.sleep(stop)?;
-            self.hear();
+            let is_stopped = self.wait_for_events(stop)?;
+            self.handle_connections();
             // The order matters: a daemon connects before it locks the data directory.
             let taken_at = self.kept.taken_at();
             self.accept();
-            if !self.is_attended() {
+            if !self.has_active_client() {
                 match () {
-                    () if is_stopped => self.let_go("the keeper is shutting down"),
-                    () if taken_at.is_none() => self.let_go("the data directory was removed"),
+                    () if is_stopped => self.release_all("the keeper is shutting down"),
+                    () if taken_at.is_none() => self.release_all("the data directory was removed"),
                     () if taken_at != self.taken_at && self.connections.is_empty() => {
-                        self.let_go("another process has locked the data directory")
+                        self.release_all("another process has locked the data directory")
                     }
                     () if clock::since_boot() >= self.kept.lease() => self.keep_only_links(),
                     () => {}
@@ -150,18 +150,18 @@ impl Keeper {
 
     /// Returns whether a connected process has sent a request. A process that has only connected is still
     /// starting, and may hang.
-    fn is_attended(&self) -> bool {
+    fn has_active_client(&self) -> bool {
         self.connections.iter().any(|connection| connection.has_spoken)
     }
 
     /// Waits for socket activity or the poll interval. Returns whether `stop` is readable.
-    fn sleep(&self, stop: BorrowedFd<'_>) -> io::Result<bool> {
+    fn wait_for_events(&self, stop: BorrowedFd<'_>) -> io::Result<bool> {
         let all = [stop, self.listener.as_fd()]
             .into_iter()
             .chain(self.connections.iter().map(AsFd::as_fd));
         let mut all: Vec<_> = all.map(|one| PollFd::new(one, PollFlags::POLLIN)).collect();
-        let looks = !self.is_attended() && (!self.kept.is_empty() || self.idle_until.is_some());
-        match poll(&mut all, PollTimeout::from(looks.then_some(LOOK_MS))) {
+        let looks = !self.has_active_client() && (!self.kept.is_empty() || self.idle_until.is_some());
+        match poll(&mut all, PollTimeout::from(looks.then_some(POLL_INTERVAL_MS))) {
             Ok(_) | Err(Errno::EINTR) => Ok(all[0].any() == Some(true)),
             Err(error) => Err(error.into()),
         }
@@ -176,7 +176,7 @@ impl Keeper {
         }
         if self.connections.len() > CONNECTIONS_MAX {
             self.turned_away += self.connections.drain(CONNECTIONS_MAX..).count();
-            say(format_args!(
+            log_to_stderr(format_args!(
                 "the keeper has reached its limit of {CONNECTIONS_MAX} connections and has refused {} more; stop \
                  any hung processes that are connected to it",
                 self.turned_away
@@ -186,10 +186,10 @@ impl Keeper {
 
     /// Handles the oldest connection first, so that a dead daemon is removed before its successor asks
     /// whether a daemon is running.
-    fn hear(&mut self) {
+    fn handle_connections(&mut self) {
         for _ in 0..self.connections.len() {
             let mut connection = self.connections.remove(0);
-            if !connection.has_news() || self.answer(&mut connection).is_ok() {
+            if !connection.has_news() || self.handle_request(&mut connection).is_ok() {
                 self.connections.push(connection);
             } else if self.connections.is_empty() && !self.kept.is_empty() {
                 // The process died after locking the data directory and before sending a request.
@@ -198,32 +198,32 @@ impl Keeper {
                 }
                 let seconds = self.kept.lease().saturating_sub(clock::since_boot()).as_secs();
                 match self.kept.forwards() {
-                    true => say(format_args!(
+                    true => log_to_stderr(format_args!(
                         "the daemon has exited; the fast path keeps forwarding for {seconds} s"
                     )),
-                    false => say(format_args!("the daemon has exited; {LINKS_STAY}")),
+                    false => log_to_stderr(format_args!("the daemon has exited; {LINKS_STAY}")),
                 }
             }
         }
     }
 
-    fn answer(&mut self, connection: &mut KeeperConnection) -> io::Result<()> {
+    fn handle_request(&mut self, connection: &mut KeeperConnection) -> io::Result<()> {
         let Some((word, given)) = connection.hear()? else {
             return Ok(());
         };
         let is_anothers = !self.kept.is_empty() && given.one(LOCK).is_some_and(|lock| !self.kept.is_of(lock));
         match word.as_str() {
             SHOW => {}
-            KEEP if is_anothers => return connection.say(TAKEN, &Kept::default()),
+            KEEP if is_anothers => return connection.say(TAKEN, &DescriptorSet::default()),
             KEEP => self.kept = given,
-            END => self.let_go("requested by the daemon or an operator"),
+            END => self.release_all("requested by the daemon or an operator"),
             _ => return Err(io::ErrorKind::InvalidData.into()),
         }
         self.taken_at = self.kept.taken_at();
         match word.as_str() {
             SHOW if self.connections.is_empty() => connection.say(DONE, &self.kept),
             SHOW => connection.say(ATTENDED, &self.kept),
-            _ => connection.say(DONE, &Kept::default()),
+            _ => connection.say(DONE, &DescriptorSet::default()),
         }
     }
 
@@ -234,23 +234,23 @@ impl Keeper {
         if links.is(&self.kept) {
             return;
         }
-        self.let_go("the daemon did not restart in time");
+        self.release_all("the daemon did not restart in time");
         if !links.is_empty() {
-            say(format_args!("{LINKS_STAY}"));
+            log_to_stderr(format_args!("{LINKS_STAY}"));
         }
         self.kept = links;
     }
 
-    fn let_go(&mut self, why: &str) {
+    fn release_all(&mut self, why: &str) {
         if self.kept.is_empty() {
             return;
         }
-        say(format_args!("stopping the fast path: {why}"));
+        log_to_stderr(format_args!("stopping the fast path: {why}"));
         // Close the sockets first: another program may be about to bind the port, and saving the counters is
         // slow.
         self.kept.0.retain(|(label, _)| label != SOCKET);
         if let Err(error) = std::mem::take(&mut self.kept).close() {
-            say(format_args!(
+            log_to_stderr(format_args!(
                 "cannot save the traffic counted since the daemon's last checkpoint: {error}"
             ));
         }

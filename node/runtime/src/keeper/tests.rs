@@ -8,45 +8,48 @@ use std::os::unix::fs::FileExt;
 use std::time::{Duration, SystemTime};
 
 use holdfast_dataplane::SessionShared;
-use holdfast_dataplane::ledger::{Ledger, Shape};
+use holdfast_dataplane::ledger::{Ledger, LedgerLayout};
 use holdfast_io::process::unix_socket;
 use holdfast_io::shared_memory::{self, Mapping};
 use nix::poll::{PollFd, PollFlags, poll};
 use tempfile::TempDir;
 
 use super::connection::{ATTENDED, DONE, END, KEEP, KeeperConnection, SHOW, TAKEN};
-use super::descriptors::{BEFORE, HOLD, HOOK, Kept, LEASE, LEDGER, LOCK, SUMS};
+use super::descriptors::{BASE_COUNTERS, DescriptorSet, HOLD, HOOK, LEASE, LEDGER, LOCK, TOTALS_FILE};
 use super::process::Keeper;
 
 /// How long to wait for an expected event, and how long to check that an event does not happen.
-const PATIENCE_MS: u16 = 30_000;
-const A_WHILE_MS: u16 = 200;
+const EVENT_TIMEOUT_MS: u16 = 30_000;
+const QUIET_PERIOD_MS: u16 = 200;
 
-struct Bed {
+struct Fixture {
     name: String,
     folder: TempDir,
     /// The descriptors given to the keeper, except for the pipe.
-    kept: Kept,
+    kept: DescriptorSet,
     witness: PipeReader,
     stop: Option<PipeWriter>,
 }
 
-impl Bed {
+impl Fixture {
     /// Starts a keeper, and also returns the daemon's connection to it. The deposit has the ledgers of two
     /// processes, each with one packet of 100 bytes.
     fn new() -> (Self, KeeperConnection) {
         let name = format!("holdfast-test-{}", rand::random::<u64>());
         let (keeper, (stopped, stop)) = (Keeper::listen(&name).unwrap(), pipe().unwrap());
         std::thread::spawn(move || keeper.serve(stopped.as_fd()));
-        let (folder, mut kept) = (tempfile::tempdir().unwrap(), Kept::default());
-        for kind in [LOCK, SUMS] {
+        let (folder, mut kept) = (tempfile::tempdir().unwrap(), DescriptorSet::default());
+        for kind in [LOCK, TOTALS_FILE] {
             kept.add(kind, File::create(folder.path().join(kind)).unwrap());
         }
         kept.add_text(LEASE, &u64::MAX.to_ne_bytes()).unwrap();
-        kept.add_text(BEFORE, b"holdfast counters 1\na 3 300 1 10\n")
+        kept.add_text(BASE_COUNTERS, b"holdfast counters 1\na 3 300 1 10\n")
             .unwrap();
-        kept.add_text(BEFORE, b"holdfast counters 1\na 5 500 1 10\ngone 1 1 1 1\n")
-            .unwrap();
+        kept.add_text(
+            BASE_COUNTERS,
+            b"holdfast counters 1\na 5 500 1 10\ngone 1 1 1 1\n",
+        )
+        .unwrap();
         (1..=2).for_each(|process| kept.add(format!("{LEDGER} {process}"), ledger()));
         let ((witness, held), mut given) = (pipe().unwrap(), kept.clone());
         given.add("of a later release", File::from(OwnedFd::from(held)));
@@ -65,21 +68,21 @@ impl Bed {
         )
     }
 
-    fn ask(&self, word: &str, kept: &Kept) -> (String, Kept) {
+    fn request(&self, word: &str, kept: &DescriptorSet) -> (String, DescriptorSet) {
         KeeperConnection::connect(&self.name)
             .unwrap()
             .ask(word, kept)
             .unwrap()
     }
 
-    fn lets_go_within(&self, milliseconds: u16) -> bool {
+    fn releases_within(&self, milliseconds: u16) -> bool {
         poll(
             &mut [PollFd::new(self.witness.as_fd(), PollFlags::POLLIN)],
             milliseconds,
         ) == Ok(1)
     }
 
-    fn take_folder(&self) {
+    fn lock_data_directory(&self) {
         self.kept
             .one(LOCK)
             .unwrap()
@@ -87,7 +90,7 @@ impl Bed {
             .unwrap();
     }
 
-    fn run_out(&self) {
+    fn expire_lease(&self) {
         self.kept
             .one(LEASE)
             .unwrap()
@@ -98,7 +101,7 @@ impl Bed {
 
 fn ledger() -> File {
     let (shape, file) = (
-        Shape { shards: 1, pairs: 0 },
+        LedgerLayout { shards: 1, pairs: 0 },
         shared_memory::file(LEDGER).unwrap(),
     );
     file.set_len(4096).unwrap();
@@ -108,100 +111,106 @@ fn ledger() -> File {
 }
 
 #[test]
-fn however_forwarding_ends_the_lease_is_over_and_the_sums_are_on_disk() {
-    let ends: [fn(&mut Bed); 5] = [
-        |bed| bed.run_out(),
-        |bed| bed.take_folder(),
+fn every_end_of_forwarding_clears_the_lease_and_saves_the_counters() {
+    let ends: [fn(&mut Fixture); 5] = [
+        |bed| bed.expire_lease(),
+        |bed| bed.lock_data_directory(),
         |bed| drop(fs::remove_file(bed.folder.path().join(LOCK))),
-        |bed| drop(bed.ask(END, &Kept::default())),
+        |bed| drop(bed.request(END, &DescriptorSet::default())),
         |bed| bed.stop = None,
     ];
     for (number, end) in ends.into_iter().enumerate() {
-        let (mut bed, connection) = Bed::new();
+        let (mut bed, connection) = Fixture::new();
         drop(connection);
-        assert!(!bed.lets_go_within(A_WHILE_MS));
+        assert!(!bed.releases_within(QUIET_PERIOD_MS));
         end(&mut bed);
-        assert!(bed.lets_go_within(PATIENCE_MS), "{number}");
+        assert!(bed.releases_within(EVENT_TIMEOUT_MS), "{number}");
         assert_eq!(bed.kept.lease(), Duration::ZERO, "{number}");
-        let sums = fs::read_to_string(bed.folder.path().join(SUMS)).unwrap();
+        let sums = fs::read_to_string(bed.folder.path().join(TOTALS_FILE)).unwrap();
         assert_eq!(sums, "holdfast counters 1\na 7 700 1 10\n", "{number}");
     }
 }
 
 #[test]
-fn held_links_outlive_the_lease_but_no_other_end() {
-    let ends: [fn(&mut Bed); 4] = [
-        |bed| bed.take_folder(),
+fn held_hooks_survive_lease_expiry_but_no_other_release() {
+    let ends: [fn(&mut Fixture); 4] = [
+        |bed| bed.lock_data_directory(),
         |bed| drop(fs::remove_file(bed.folder.path().join(LOCK))),
-        |bed| drop(bed.ask(END, &Kept::default())),
+        |bed| drop(bed.request(END, &DescriptorSet::default())),
         |bed| bed.stop = None,
     ];
     for (number, end) in ends.into_iter().enumerate() {
-        let (mut bed, mut connection) = Bed::new();
-        let ((link, hook), mut given) = (pipe().unwrap(), connection.ask(SHOW, &Kept::default()).unwrap().1);
+        let (mut bed, mut connection) = Fixture::new();
+        let ((link, hook), mut given) = (
+            pipe().unwrap(),
+            connection.ask(SHOW, &DescriptorSet::default()).unwrap().1,
+        );
         given.add(format!("{HOOK} 2 true"), File::from(OwnedFd::from(hook)));
         given.add_text(HOLD, &[]).unwrap();
         assert_eq!(connection.ask(KEEP, &given).unwrap().0, DONE);
         drop((connection, given));
-        bed.run_out();
-        assert!(bed.lets_go_within(PATIENCE_MS), "everything else is released");
+        bed.expire_lease();
+        assert!(
+            bed.releases_within(EVENT_TIMEOUT_MS),
+            "everything else is released"
+        );
         bed.witness = link;
-        assert!(!bed.lets_go_within(A_WHILE_MS), "{number}");
+        assert!(!bed.releases_within(QUIET_PERIOD_MS), "{number}");
         end(&mut bed);
-        assert!(bed.lets_go_within(PATIENCE_MS), "{number}");
+        assert!(bed.releases_within(EVENT_TIMEOUT_MS), "{number}");
     }
 }
 
 /// Without [`HOLD`], this keeper behaves like an older one.
 #[test]
 fn an_endless_lease_makes_any_keeper_hold_its_descriptors() {
-    let (bed, mut connection) = Bed::new();
-    let mut given = connection.ask(SHOW, &Kept::default()).unwrap().1;
+    let (bed, mut connection) = Fixture::new();
+    let mut given = connection.ask(SHOW, &DescriptorSet::default()).unwrap().1;
     given.add_endless_lease().unwrap();
     assert_eq!(connection.ask(KEEP, &given).unwrap().0, DONE);
     drop((connection, given));
-    bed.run_out();
-    assert!(!bed.lets_go_within(A_WHILE_MS));
+    bed.expire_lease();
+    assert!(!bed.releases_within(QUIET_PERIOD_MS));
 }
 
 #[test]
-fn nothing_ends_while_a_node_is_there() {
-    let (bed, _line) = Bed::new();
-    bed.run_out();
-    bed.take_folder();
-    assert_eq!(bed.ask(SHOW, &Kept::default()).0, ATTENDED);
-    assert!(!bed.lets_go_within(A_WHILE_MS));
+fn nothing_is_released_while_a_daemon_is_connected() {
+    let (bed, _line) = Fixture::new();
+    bed.expire_lease();
+    bed.lock_data_directory();
+    assert_eq!(bed.request(SHOW, &DescriptorSet::default()).0, ATTENDED);
+    assert!(!bed.releases_within(QUIET_PERIOD_MS));
 }
 
 #[test]
-fn a_node_that_hangs_while_it_starts_gets_no_more_than_the_lease() {
-    let ends: [fn(&mut Bed); 2] = [|bed| bed.run_out(), |bed| bed.stop = None];
+fn daemon_that_hangs_at_startup_does_not_extend_the_lease() {
+    let ends: [fn(&mut Fixture); 2] = [|bed| bed.expire_lease(), |bed| bed.stop = None];
     for end in ends {
-        let (mut bed, connection) = Bed::new();
+        let (mut bed, connection) = Fixture::new();
         drop(connection);
         let _starting = KeeperConnection::connect(&bed.name).unwrap();
-        bed.take_folder();
-        assert!(!bed.lets_go_within(A_WHILE_MS));
+        bed.lock_data_directory();
+        assert!(!bed.releases_within(QUIET_PERIOD_MS));
         end(&mut bed);
-        assert!(bed.lets_go_within(PATIENCE_MS));
+        assert!(bed.releases_within(EVENT_TIMEOUT_MS));
         assert_eq!(bed.kept.lease(), Duration::ZERO);
     }
 }
 
 #[test]
-fn a_keeper_that_is_stopped_leaves_a_running_node_its_lease() {
-    let (mut bed, _line) = Bed::new();
+fn stopping_the_keeper_does_not_end_a_running_daemons_lease() {
+    let (mut bed, _line) = Fixture::new();
     bed.stop = None;
-    assert!(bed.lets_go_within(PATIENCE_MS));
+    assert!(bed.releases_within(EVENT_TIMEOUT_MS));
     assert_eq!(bed.kept.lease(), Duration::from_nanos(u64::MAX));
 }
 
 #[test]
-fn another_node_half_a_deposit_and_nonsense_change_nothing() {
-    let (bed, _line) = Bed::new();
-    let mut others = Kept::default();
+fn foreign_partial_and_invalid_requests_change_nothing() {
+    let (bed, _line) = Fixture::new();
+    let mut others = DescriptorSet::default();
     others.add(LOCK, tempfile::tempfile().unwrap());
-    assert_eq!(bed.ask(KEEP, &others).0, TAKEN);
+    assert_eq!(bed.request(KEEP, &others).0, TAKEN);
     assert!(
         KeeperConnection::connect(&bed.name)
             .unwrap()
@@ -212,13 +221,13 @@ fn another_node_half_a_deposit_and_nonsense_change_nothing() {
     dying.connect(&unix_socket::address(&bed.name).unwrap()).unwrap();
     unix_socket::send(&dying, LOCK, bed.kept.one(LOCK)).unwrap();
     drop(dying);
-    let (_, shown) = bed.ask(SHOW, &Kept::default());
+    let (_, shown) = bed.request(SHOW, &DescriptorSet::default());
     assert_eq!(shown.0.len(), bed.kept.0.len() + 1);
     assert!(shown.is_of(bed.kept.one(LOCK).unwrap()));
 }
 
 #[test]
-fn an_answer_that_never_ends_times_out_as_a_whole() {
+fn timeout_covers_the_whole_reply() {
     let name = format!("holdfast-test-{}", rand::random::<u64>());
     let listener = unix_socket::listen(&name).unwrap();
     let mut connection = KeeperConnection::connect(&name).unwrap();
@@ -229,6 +238,6 @@ fn an_answer_that_never_ends_times_out_as_a_whole() {
             std::thread::sleep(Duration::from_millis(20));
         }
     });
-    let error = connection.ask(SHOW, &Kept::default()).unwrap_err();
+    let error = connection.ask(SHOW, &DescriptorSet::default()).unwrap_err();
     assert_eq!(error.kind(), std::io::ErrorKind::TimedOut);
 }

@@ -5,7 +5,7 @@ const TAG: u8 = 0xd7;
 
 /// The tag of a deletion request. Any four-octet message is a disconnect command, so the tag alone must be
 /// longer than that.
-const FORGET: [u8; 5] = [0xd8; 5];
+const FORGET_USER_TAG: [u8; 5] = [0xd8; 5];
 
 /// Encodes a history record. Releases that do not support the message ignore it.
 pub fn encode(record: &[u8]) -> Vec<u8> {
@@ -19,10 +19,10 @@ pub fn decode(octets: &[u8]) -> Option<&[u8]> {
 
 /// Encodes a request to delete a user's records.
 pub fn encode_forget(user: &[u8]) -> Vec<u8> {
-    [&FORGET[..], user].concat()
+    [&FORGET_USER_TAG[..], user].concat()
 }
 
 /// Returns the user name in a deletion request, or `None` for other messages.
 pub fn decode_forget(octets: &[u8]) -> Option<&[u8]> {
-    octets.strip_prefix(&FORGET)
+    octets.strip_prefix(&FORGET_USER_TAG)
 }

@@ -5,7 +5,7 @@
 //! warns, because stopping it would cost sessions. Every other difference, including that of the clocks, is only a
 //! warning, because no session depends on it.
 //!
-//! The three digests in the Hello are fixed, because earlier releases accept no others. [`Settings`] covers all keys.
+//! The three digests in the Hello are fixed, because earlier releases accept no others. [`KeyDigests`] covers all keys.
 
 mod digests;
 
@@ -16,14 +16,14 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 
-pub use self::digests::Agreement;
-use super::config_diff::Settings;
-use crate::peers::{Hello, Past};
+pub use self::digests::ConfigDigests;
+use super::config_diff::KeyDigests;
+use crate::peers::{Hello, StoredMembership};
 
 const LOG_TARGET: &str = "holdfast::members::agreement";
 
 /// The smallest clock difference that is reported, in seconds.
-const CLOCK_OFF_MIN_S: u64 = 60;
+const CLOCK_SKEW_MIN_S: u64 = 60;
 
 /// Releases that support this table version send fitness notes.
 const FITNESS_FROM: u32 = 12;
@@ -54,26 +54,26 @@ pub enum Difference {
 
 /// Compares this node's configuration digests with those that the other members last sent.
 #[derive(Debug)]
-pub struct Agreements(Mutex<State>);
+pub struct ConfigConsistency(Mutex<State>);
 
 #[derive(Debug)]
 struct State {
-    settings: Settings,
-    ours: Agreement,
+    settings: KeyDigests,
+    ours: ConfigDigests,
     versions: (u32, u32),
-    heard: BTreeMap<NodeId, Heard>,
+    heard: BTreeMap<NodeId, MemberReport>,
 }
 
 #[derive(Debug)]
-struct Heard {
+struct MemberReport {
     boot: u64,
-    settings: Settings,
+    settings: KeyDigests,
     /// The result of comparing `settings` with those of this node.
     sections: Vec<String>,
     program: String,
     versions: (u32, u32),
-    agreement: Option<Agreement>,
-    past: Past,
+    agreement: Option<ConfigDigests>,
+    past: StoredMembership,
     generation: u64,
     /// How many seconds the member's clock is ahead of ours, if the difference is large enough to report.
     ahead: Option<i64>,
@@ -127,7 +127,7 @@ impl Difference {
             Self::Clock(ahead) => format!(
                 "the clock of node {node} is {} {} this node's clock; synchronize both with NTP. Sessions \
                  are not affected, but certificate validation and event timestamps depend on the clocks",
-                span(ahead.unsigned_abs()),
+                format_rough_duration(ahead.unsigned_abs()),
                 if *ahead > 0 { "ahead of" } else { "behind" }
             ),
         }
@@ -135,7 +135,7 @@ impl Difference {
 }
 
 /// Formats a duration roughly, in seconds, minutes, hours or days.
-pub fn span(seconds: u64) -> String {
+pub fn format_rough_duration(seconds: u64) -> String {
     match seconds {
         0..120 => format!("{seconds} s"),
         120..7_200 => format!("{} minutes", seconds / 60),
@@ -144,12 +144,12 @@ pub fn span(seconds: u64) -> String {
     }
 }
 
-impl Agreements {
+impl ConfigConsistency {
     /// Creates the state with no member reports. `versions` holds the oldest and newest table versions that
     /// this release supports.
-    pub fn new(ours: Agreement, versions: (u32, u32)) -> Self {
+    pub fn new(ours: ConfigDigests, versions: (u32, u32)) -> Self {
         Self(Mutex::new(State {
-            settings: Settings::default(),
+            settings: KeyDigests::default(),
             ours,
             versions,
             heard: BTreeMap::new(),
@@ -162,16 +162,16 @@ impl Agreements {
         let (logged, settings) = match state.heard.remove(&node) {
             Some(before) if before.boot == hello.boot => (before.logged, before.settings),
             // A new process may run a release that sends no settings.
-            Some(before) => (before.logged, Settings::default()),
+            Some(before) => (before.logged, KeyDigests::default()),
             None => Default::default(),
         };
-        let heard = Heard {
+        let heard = MemberReport {
             boot: hello.boot,
             sections: state.settings.differences(&settings),
             settings,
             program: hello.program.clone(),
             versions: (hello.oldest_version, hello.newest_version),
-            agreement: Agreement::decode(&hello.configuration),
+            agreement: ConfigDigests::decode(&hello.configuration),
             past: hello.past.clone(),
             generation: hello.lineage.generation,
             ahead: None,
@@ -182,7 +182,7 @@ impl Agreements {
     }
 
     /// Records a member's new digests after its reload.
-    pub fn changed(&self, node: NodeId, agreement: Agreement) {
+    pub fn changed(&self, node: NodeId, agreement: ConfigDigests) {
         let mut state = self.state();
         if let Some(heard) = state.heard.get_mut(&node) {
             heard.agreement = Some(agreement);
@@ -191,7 +191,7 @@ impl Agreements {
     }
 
     /// Records the per-key digests that a member has sent.
-    pub(super) fn set_settings_of(&self, node: NodeId, settings: Settings) {
+    pub(super) fn set_settings_of(&self, node: NodeId, settings: KeyDigests) {
         let mut state = self.state();
         let sections = state.settings.differences(&settings);
         if let Some(heard) = state.heard.get_mut(&node) {
@@ -201,7 +201,7 @@ impl Agreements {
     }
 
     /// Sets the digests of this node's keys.
-    pub(super) fn set_own_settings(&self, settings: Settings) {
+    pub(super) fn set_own_settings(&self, settings: KeyDigests) {
         let mut state = self.state();
         for heard in state.heard.values_mut() {
             heard.sections = settings.differences(&heard.settings);
@@ -228,16 +228,16 @@ impl Agreements {
         let Some(heard) = state.heard.get_mut(&node) else {
             return;
         };
-        let is_said = |said: i64| said.abs_diff(ahead) < CLOCK_OFF_MIN_S / 2;
-        if heard.ahead.is_some_and(is_said) && ahead.unsigned_abs() >= CLOCK_OFF_MIN_S / 2 {
+        let is_said = |said: i64| said.abs_diff(ahead) < CLOCK_SKEW_MIN_S / 2;
+        if heard.ahead.is_some_and(is_said) && ahead.unsigned_abs() >= CLOCK_SKEW_MIN_S / 2 {
             return;
         }
-        heard.ahead = Some(ahead).filter(|ahead| ahead.unsigned_abs() >= CLOCK_OFF_MIN_S);
+        heard.ahead = Some(ahead).filter(|ahead| ahead.unsigned_abs() >= CLOCK_SKEW_MIN_S);
         state.log(node);
     }
 
     /// Sets this node's digests after a reload.
-    pub fn reconfigure(&self, ours: Agreement) {
+    pub fn reconfigure(&self, ours: ConfigDigests) {
         let mut state = self.state();
         state.ours = ours;
         let nodes: Vec<NodeId> = state.heard.keys().copied().collect();
@@ -256,12 +256,12 @@ impl Agreements {
 
     /// Returns the cluster history that each member last reported. After a recovery, a joining node can also
     /// reach nodes with obsolete data, whose history is treated as empty.
-    pub fn pasts(&self) -> BTreeMap<NodeId, Past> {
+    pub fn pasts(&self) -> BTreeMap<NodeId, StoredMembership> {
         let heard = &self.state().heard;
         let newest = heard.values().map(|heard| heard.generation).max();
-        let past = |heard: &Heard| match Some(heard.generation) == newest {
+        let past = |heard: &MemberReport| match Some(heard.generation) == newest {
             true => heard.past.clone(),
-            false => Past::default(),
+            false => StoredMembership::default(),
         };
         heard.iter().map(|(node, heard)| (*node, past(heard))).collect()
     }

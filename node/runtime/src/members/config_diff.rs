@@ -12,19 +12,19 @@ use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 
 use super::Members;
-use super::config_consistency::Agreements;
+use super::config_consistency::ConfigConsistency;
 use super::topics::{Listener, Topic};
 
 const LOG_TARGET: &str = "holdfast::members::settings";
 
 /// If more keys of a section differ, only the section is named.
-const KEYS_NAMED: usize = 3;
+const NAMED_KEYS_MAX: usize = 3;
 
 /// The digest of each key, by section. A section that is absent is not compared.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub struct Settings(BTreeMap<String, BTreeMap<String, u64>>);
+pub struct KeyDigests(BTreeMap<String, BTreeMap<String, u64>>);
 
-impl Settings {
+impl KeyDigests {
     /// Computes the digests, in time proportional to the size of the configuration.
     pub fn of(config: &Config) -> Self {
         let mut contexts = BTreeMap::new();
@@ -57,7 +57,7 @@ impl Settings {
                 .filter(|(key, own)| theirs.get(*key).is_some_and(|it| it != *own));
             let keys: Vec<&str> = differing.map(|(key, _)| key.as_str()).collect();
             Some(
-                match *keys.first()? == Config::ENTRIES || keys.len() > KEYS_NAMED {
+                match *keys.first()? == Config::ENTRIES || keys.len() > NAMED_KEYS_MAX {
                     true => section.clone(),
                     false => format!("{section} ({})", keys.join(", ")),
                 },
@@ -67,13 +67,13 @@ impl Settings {
     }
 }
 
-impl fmt::Debug for Settings {
+impl fmt::Debug for KeyDigests {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Settings").finish_non_exhaustive()
     }
 }
 
-impl Listener for Agreements {
+impl Listener for ConfigConsistency {
     fn on_message(&self, from: NodeId, message: &[u8]) {
         // The parser's error could quote a digest.
         match serde_json::from_slice(message) {
@@ -89,7 +89,7 @@ impl Listener for Agreements {
 
 impl Members {
     /// Stores this node's digests for the comparison, and sends them to the other members.
-    pub fn share_settings(&self, settings: &Settings) {
+    pub fn publish_key_digests(&self, settings: &KeyDigests) {
         self.agreements().set_own_settings(settings.clone());
         let message = serde_json::to_vec(settings).expect("all keys are strings");
         self.peers.order_all(&Topic::Settings.encode(&message));
@@ -105,8 +105,8 @@ mod tests {
     const BASE: &str = "[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/24\"]\n[[lac]]\nname = \"l\"\nhost_name = \"*\"\n\
                         [[user]]\nname = \"u\"\npassword = \"p\"\n[web]\n";
 
-    fn settings(more: &str) -> Settings {
-        Settings::of(&Config::parse(Path::new("h.toml"), &format!("{BASE}{more}"), []).expect("valid"))
+    fn settings(more: &str) -> KeyDigests {
+        KeyDigests::of(&Config::parse(Path::new("h.toml"), &format!("{BASE}{more}"), []).expect("valid"))
     }
 
     fn differences(one: &str, other: &str) -> Vec<String> {
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_revoked_or_replaced_token_is_a_difference_but_the_order_of_accounts_is_not() {
+    fn account_tokens_are_compared_but_account_order_is_ignored() {
         let (a, b) = (account("a", "1"), account("b", "2"));
         assert_eq!(differences(&a, ""), ["[[account]]"]);
         assert_eq!(differences(&a, &format!("{a}{b}")), ["[[account]]"]);
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn local_settings_and_explicit_defaults_are_no_difference() {
+    fn node_local_settings_and_explicit_defaults_are_ignored() {
         let own = "listen = [\"127.0.0.1:9\"]\n[node]\nid = 2\nshards = 1\n[log]\nlevel = \"debug\"\n[aaa]\npatience = \"20000ms\"\n";
         assert_eq!(differences(own, ""), [""; 0]);
         let radsec = |key| {

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use super::Members;
 use super::topics::{Listener, Topic};
 use crate::peers::{Frame, PeerStatus, PeersHandle};
-use crate::traffic::exchange::{Exchange, Peer, Plan, SUPPORTED_FROM, Scope};
+use crate::traffic::exchange::{CounterExchange, Peer, ReportPlan, SUPPORTED_FROM, Scope};
 use crate::traffic::{Sums, reports};
 
 const LOG_TARGET: &str = "holdfast::table::incoming";
@@ -31,7 +31,7 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 /// once.
 #[derive(Debug, Default)]
 pub(crate) struct CounterListener {
-    pub(crate) exchange: Exchange,
+    pub(crate) exchange: CounterExchange,
     pub(crate) peers: OnceLock<PeersHandle>,
     pub(crate) metrics: OnceLock<Arc<Metrics>>,
     received: Notify,
@@ -55,7 +55,7 @@ impl Listener for CounterListener {
 
 impl Members {
     /// The state of the exchange of traffic counters.
-    pub fn exchange(&self) -> &Exchange {
+    pub fn exchange(&self) -> &CounterExchange {
         &self.heard.counters.exchange
     }
 
@@ -80,19 +80,19 @@ impl Members {
         self.exchange().finish(query)
     }
 
-    /// See [`Exchange::plan`].
-    pub(crate) fn plan_report(&self, interval: Duration) -> Plan {
+    /// See [`CounterExchange::plan`].
+    pub(crate) fn plan_report(&self, interval: Duration) -> ReportPlan {
         let (now, peers) = (clock::since_boot(), self.counter_peers());
         self.exchange()
             .freshness
-            .expect(now, &peers, self.isolation_limit + 2 * interval);
+            .set_members(now, &peers, self.isolation_limit + 2 * interval);
         self.exchange().plan(now, &peers)
     }
 
     /// Sends a periodic report to each member, in the format that its release supports. This call blocks.
     pub(crate) fn send_report(
         &self,
-        plan: &Plan,
+        plan: &ReportPlan,
         [sums, before]: [&Sums; 2],
         closed_before: u64,
         mtus: impl IntoIterator<Item = (IpAddr, u16)>,
@@ -115,7 +115,7 @@ impl Members {
             }
         }
         let mut last = reports::encode_closing(clock::unix(), std::iter::empty(), closed_before);
-        last.push(reports::encode_ways(clock::unix(), mtus));
+        last.push(reports::encode_path_mtus(clock::unix(), mtus));
         self.send_paced(reached, last.into_iter().map(Frame::Counters));
     }
 

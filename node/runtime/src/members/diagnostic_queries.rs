@@ -13,18 +13,18 @@ use holdfast_management::api::TunnelIpsec;
 use prost::Message;
 use tokio::sync::mpsc;
 
-const QUESTION: u8 = 0xe0;
-const ANSWER: u8 = 0xe1;
+const QUERY_TAG: u8 = 0xe0;
+const REPLY_TAG: u8 = 0xe1;
 
 /// Maximum queued queries from other members. Further queries are dropped and counted in
 /// `orders_dropped_total`.
-const QUESTIONS_MAX: usize = 64;
+const QUERIES_MAX: usize = 64;
 /// Maximum queued replies to one query. It exceeds the size of any cluster.
-const ANSWERS_MAX: usize = 64;
+const REPLIES_MAX: usize = 64;
 
 /// A request for diagnostics of some sessions.
 #[derive(Clone, PartialEq, Message)]
-pub struct Question {
+pub struct DiagnosticQuery {
     /// If not empty, selects the calls in setup whose user name matches this search text.
     #[prost(string, tag = "1")]
     pub who: String,
@@ -35,14 +35,14 @@ pub struct Question {
 
 /// One member's reply to a diagnostic query.
 #[derive(Clone, PartialEq, Message)]
-pub struct Answer {
+pub struct DiagnosticReply {
     #[prost(message, repeated, tag = "1")]
-    pub sessions: Vec<Observation>,
+    pub sessions: Vec<SessionObservation>,
 }
 
 /// What one member observes about one session. See [`holdfast_management::api::Diagnosis`].
 #[derive(Clone, PartialEq, Message)]
-pub struct Observation {
+pub struct SessionObservation {
     /// The session, as tunnel ID << 16 | session ID.
     #[prost(uint32, tag = "1")]
     pub session: u32,
@@ -135,19 +135,19 @@ pub struct Drops {
 }
 
 /// Another member's query, with its sender and its ID.
-pub type Asked = (NodeId, u64, Question);
+pub type ReceivedQuery = (NodeId, u64, DiagnosticQuery);
 
 /// This node's queries that await replies, and the queue of other members' queries.
 #[derive(Debug)]
-pub struct Inquiries {
-    open: Mutex<HashMap<u64, mpsc::Sender<(NodeId, Answer)>>>,
-    questions: mpsc::Sender<Asked>,
-    inbox: Mutex<Option<mpsc::Receiver<Asked>>>,
+pub struct DiagnosticQueries {
+    open: Mutex<HashMap<u64, mpsc::Sender<(NodeId, DiagnosticReply)>>>,
+    questions: mpsc::Sender<ReceivedQuery>,
+    inbox: Mutex<Option<mpsc::Receiver<ReceivedQuery>>>,
 }
 
-impl Default for Inquiries {
+impl Default for DiagnosticQueries {
     fn default() -> Self {
-        let (questions, inbox) = mpsc::channel(QUESTIONS_MAX);
+        let (questions, inbox) = mpsc::channel(QUERIES_MAX);
         Self {
             open: Mutex::default(),
             questions,
@@ -156,25 +156,25 @@ impl Default for Inquiries {
     }
 }
 
-impl Question {
+impl DiagnosticQuery {
     /// Encodes the query with the ID `number`.
     pub fn encode_as(&self, number: u64) -> Vec<u8> {
-        [&[QUESTION], &number.to_be_bytes()[..], &self.encode_to_vec()].concat()
+        [&[QUERY_TAG], &number.to_be_bytes()[..], &self.encode_to_vec()].concat()
     }
 }
 
-impl Answer {
+impl DiagnosticReply {
     /// Encodes the reply to the query with the ID `number`.
     pub fn encode_as(&self, number: u64) -> Vec<u8> {
-        [&[ANSWER], &number.to_be_bytes()[..], &self.encode_to_vec()].concat()
+        [&[REPLY_TAG], &number.to_be_bytes()[..], &self.encode_to_vec()].concat()
     }
 }
 
-impl Inquiries {
+impl DiagnosticQueries {
     /// Registers the query `number`, and returns a channel that gets its replies until the receiver is
     /// dropped.
-    pub fn expect(&self, number: u64) -> mpsc::Receiver<(NodeId, Answer)> {
-        let (sender, answers) = mpsc::channel(ANSWERS_MAX);
+    pub fn expect(&self, number: u64) -> mpsc::Receiver<(NodeId, DiagnosticReply)> {
+        let (sender, answers) = mpsc::channel(REPLIES_MAX);
         let mut open = lock(&self.open);
         open.retain(|_, sender| !sender.is_closed());
         open.insert(number, sender);
@@ -188,15 +188,15 @@ impl Inquiries {
         let (number, body) = rest.split_first_chunk()?;
         let number = u64::from_be_bytes(*number);
         match *kind {
-            QUESTION => Some(
+            QUERY_TAG => Some(
                 self.questions
-                    .try_send((from, number, Question::decode(body).ok()?))
+                    .try_send((from, number, DiagnosticQuery::decode(body).ok()?))
                     .is_ok(),
             ),
-            ANSWER => {
+            REPLY_TAG => {
                 if let Some(waiting) = lock(&self.open).get(&number) {
                     // The operator may have stopped waiting.
-                    let _ = waiting.try_send((from, Answer::decode(body).ok()?));
+                    let _ = waiting.try_send((from, DiagnosticReply::decode(body).ok()?));
                 }
                 Some(true)
             }
@@ -205,7 +205,7 @@ impl Inquiries {
     }
 
     /// Takes the receiver of other members' queries. Later calls return `None`.
-    pub fn inbox(&self) -> Option<mpsc::Receiver<Asked>> {
+    pub fn inbox(&self) -> Option<mpsc::Receiver<ReceivedQuery>> {
         lock(&self.inbox).take()
     }
 }
@@ -219,19 +219,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_reaches_its_question_and_waiting_questions_are_limited() {
-        let (inquiries, node) = (Inquiries::default(), NodeId::new(2));
+    fn reply_is_matched_to_its_query_and_the_query_queue_is_bounded() {
+        let (inquiries, node) = (DiagnosticQueries::default(), NodeId::new(2));
         let mut answers = inquiries.expect(7);
         for number in [8, 7] {
             assert_eq!(
-                inquiries.take(node, &Answer::default().encode_as(number)),
+                inquiries.take(node, &DiagnosticReply::default().encode_as(number)),
                 Some(true)
             );
         }
         assert!(answers.try_recv().is_ok() && answers.try_recv().is_err());
-        let question = Question::default().encode_as(1);
+        let question = DiagnosticQuery::default().encode_as(1);
         let taken = (0..100).filter(|_| inquiries.take(node, &question) == Some(true));
-        assert_eq!(taken.count(), QUESTIONS_MAX);
+        assert_eq!(taken.count(), QUERIES_MAX);
         assert_eq!(inquiries.take(node, &[0xd9; 12]), None);
     }
 }

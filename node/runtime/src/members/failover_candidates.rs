@@ -12,13 +12,13 @@ use holdfast_cluster::liveness::Report;
 use holdfast_cluster::ways::Extent;
 
 /// How long a report is valid. It covers the election of a new leader.
-const LIFE: Duration = Duration::from_secs(3);
+const REPORT_LIFETIME: Duration = Duration::from_secs(3);
 
 /// The latest health report of each member, with its time of arrival.
 #[derive(Debug, Default)]
-pub struct StandIns(Mutex<BTreeMap<NodeId, (Duration, Report)>>);
+pub struct FailoverCandidates(Mutex<BTreeMap<NodeId, (Duration, Report)>>);
 
-impl StandIns {
+impl FailoverCandidates {
     /// Records the report in a heartbeat or its acknowledgement.
     pub fn note(&self, now: Duration, from: NodeId, octets: &[u8]) {
         if let Some(report) = Report::of_probe(octets) {
@@ -39,7 +39,7 @@ impl StandIns {
     /// Returns the unexpired reports.
     pub fn reports(&self, now: Duration) -> Vec<(NodeId, Report)> {
         let mut reports = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        reports.retain(|_, (at, _)| now < *at + LIFE);
+        reports.retain(|_, (at, _)| now < *at + REPORT_LIFETIME);
         reports
             .iter()
             .map(|(node, (_, report))| (*node, *report))

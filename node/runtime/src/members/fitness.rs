@@ -1,8 +1,9 @@
 //! Tracks whether each member is fit to serve subscribers, or lacks a filter, RADIUS servers or replies from
 //! them.
 //!
-//! Members exchange [`Note`]s several times per second. From these, each node's [`Assessor`] decides whether
-//! the node is *unfit*. The leader moves the groups of an unfit node as it does for a full disk.
+//! Members exchange [`FitnessReport`]s several times per second. From these, each node's [`FitnessAssessor`]
+//! decides whether the node is *unfit*. The leader moves the groups of an unfit node as it does for a full
+//! disk.
 
 mod assessor;
 mod deficiency;
@@ -14,8 +15,8 @@ use holdfast_cluster::NodeId;
 use holdfast_cluster::liveness::Health;
 use holdfast_cluster::ways::Extent;
 
-pub use self::assessor::{Assessor, Note, Peer, Route, View};
-pub use self::deficiency::Lack;
+pub use self::assessor::{AccountingRoute, AssessmentInputs, FitnessAssessor, FitnessReport, Peer};
+pub use self::deficiency::Deficiency;
 use holdfast_io::clock;
 
 use super::Members;
@@ -24,12 +25,12 @@ use super::topics::{Listener, Topic};
 
 const LOG_TARGET: &str = "holdfast::members::fitness";
 
-/// The [`Assessor`], shared between threads.
+/// The [`FitnessAssessor`], shared between threads.
 #[derive(Debug, Default)]
-pub struct Fitness(Mutex<Assessor>);
+pub struct Fitness(Mutex<FitnessAssessor>);
 
 impl Fitness {
-    pub fn lock(&self) -> MutexGuard<'_, Assessor> {
+    pub fn lock(&self) -> MutexGuard<'_, FitnessAssessor> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -37,7 +38,7 @@ impl Fitness {
 impl Listener for Fitness {
     fn on_message(&self, from: NodeId, message: &[u8]) {
         match serde_json::from_slice(message) {
-            Ok(note) => self.lock().handle_note(clock::since_boot(), from, note),
+            Ok(note) => self.lock().handle_report(clock::since_boot(), from, note),
             Err(error) => {
                 tracing::debug!(target: LOG_TARGET, from = from.get(), %error, "cannot decode a member's fitness report")
             }
@@ -47,19 +48,19 @@ impl Listener for Fitness {
 
 impl Members {
     /// Locks the assessor.
-    pub fn fitness(&self) -> MutexGuard<'_, Assessor> {
+    pub fn fitness(&self) -> MutexGuard<'_, FitnessAssessor> {
         self.heard.fitness.lock()
     }
 
     /// Whether a member, which may be this node, has declared itself unfit.
     pub fn is_unfit(&self, node: NodeId) -> bool {
-        self.fitness().note_of(node).is_some_and(|note| note.is_unfit)
+        self.fitness().report_of(node).is_some_and(|note| note.is_unfit)
     }
 
     /// What a member, which may be this node, lacks. Empty if the member is unresponsive.
-    pub fn lacks(&self, node: NodeId) -> BTreeSet<Lack> {
+    pub fn lacks(&self, node: NodeId) -> BTreeSet<Deficiency> {
         self.fitness()
-            .note_of(node)
+            .report_of(node)
             .map(|note| note.lacks.clone())
             .unwrap_or_default()
     }
@@ -67,11 +68,11 @@ impl Members {
     /// Returns whether a member is unfit and lacks a filter. Other nodes must not rely on it to forward their
     /// traffic.
     pub(super) fn drops_sessions(&self, node: NodeId) -> bool {
-        self.is_unfit(node) && self.lacks(node).iter().any(Lack::affects_forwarding)
+        self.is_unfit(node) && self.lacks(node).iter().any(Deficiency::affects_forwarding)
     }
 
     /// Sends this node's note to the other members.
-    pub fn send_fitness(&self, note: &Note) {
+    pub fn send_fitness(&self, note: &FitnessReport) {
         let message = serde_json::to_vec(note).expect("a note has no maps");
         self.peers.order_all(&Topic::Fitness.encode(&message));
     }

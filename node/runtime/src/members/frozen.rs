@@ -1,9 +1,9 @@
 //! Exchanges status reports between members while one of them is *frozen*: its session table has failed, and
 //! it only forwards.
 //!
-//! A frozen member takes no part in Raft and sends no heartbeats. It sends a [`Note`] several times per
+//! A frozen member takes no part in Raft and sends no heartbeats. It sends a [`FreezeReport`] several times per
 //! second, and the other members do the same for as long as they receive these reports. The peers thread
-//! records reports and heartbeats, and [`Freeze`] decides when the member exits or may restart.
+//! records reports and heartbeats, and [`FreezeState`] decides when the member exits or may restart.
 
 mod restart_rules;
 
@@ -14,7 +14,9 @@ use std::time::Duration;
 use holdfast_cluster::NodeId;
 use serde::{Deserialize, Serialize};
 
-pub use self::restart_rules::{Exit, Freeze, Other, Rank, Turn, View};
+pub use self::restart_rules::{
+    ExitReason, ForwardingRank, FreezeState, FrozenView, OtherMember, RestartTurn,
+};
 use holdfast_io::clock;
 use holdfast_management::api::TableFailure;
 
@@ -22,41 +24,41 @@ use super::Members;
 use super::topics::{Listener, Topic};
 
 /// Interval between a member's reports.
-pub const NOTE_INTERVAL: Duration = Duration::from_millis(250);
+pub const FREEZE_REPORT_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a report or a heartbeat is valid.
-const CURRENT: Duration = Duration::from_secs(2);
+const REPORT_LIFETIME: Duration = Duration::from_secs(2);
 /// Releases that support this table version send freeze reports.
-const NOTES_FROM: u32 = 12;
+const REPORTS_SINCE_VERSION: u32 = 12;
 
 /// The status that a member reports while any member is frozen.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Note {
+pub struct FreezeReport {
     /// Why the member is frozen, or `None` if it is not.
     pub failure: Option<TableFailure>,
     /// How well the member forwards.
-    pub rank: Rank,
+    pub rank: ForwardingRank,
     /// Whether the member is about to be restarted.
-    pub turn: Turn,
+    pub turn: RestartTurn,
 }
 
-impl Note {
+impl FreezeReport {
     /// Decodes the payload of a `Frame::Order`. Returns `None` for other messages.
-    pub fn of_order(order: &[u8]) -> Option<Self> {
+    pub fn from_payload(order: &[u8]) -> Option<Self> {
         serde_json::from_slice(order.strip_prefix(&Topic::Frozen.encode(&[])[..])?).ok()
     }
 }
 
 /// The latest report and heartbeat of each member, and this node's own freeze state.
 #[derive(Debug, Default)]
-pub(crate) struct Notes {
-    notes: Mutex<BTreeMap<NodeId, (Duration, Note)>>,
+pub(crate) struct FreezeReports {
+    notes: Mutex<BTreeMap<NodeId, (Duration, FreezeReport)>>,
     probes: Mutex<BTreeMap<NodeId, Duration>>,
-    own: Mutex<Freeze>,
+    own: Mutex<FreezeState>,
 }
 
-impl Notes {
-    pub(crate) fn note_probe(&self, now: Duration, from: NodeId) {
+impl FreezeReports {
+    pub(crate) fn record_heartbeat(&self, now: Duration, from: NodeId) {
         lock(&self.probes).insert(from, now);
     }
 
@@ -65,9 +67,9 @@ impl Notes {
         lock(&self.notes).remove(&node);
     }
 
-    fn current(&self) -> BTreeMap<NodeId, Note> {
+    fn current(&self) -> BTreeMap<NodeId, FreezeReport> {
         let (now, mut notes) = (clock::since_boot(), lock(&self.notes));
-        notes.retain(|_, (at, _)| now < *at + CURRENT);
+        notes.retain(|_, (at, _)| now < *at + REPORT_LIFETIME);
         notes
             .iter()
             .map(|(node, (_, note))| (*node, note.clone()))
@@ -75,7 +77,7 @@ impl Notes {
     }
 }
 
-impl Listener for Notes {
+impl Listener for FreezeReports {
     fn on_message(&self, from: NodeId, message: &[u8]) {
         if let Ok(note) = serde_json::from_slice(message) {
             lock(&self.notes).insert(from, (clock::since_boot(), note));
@@ -96,7 +98,7 @@ impl Members {
     pub fn running(&self) -> BTreeSet<NodeId> {
         let (now, frozen) = (clock::since_boot(), self.frozen());
         let mut probes = lock(&self.heard.frozen.probes);
-        probes.retain(|node, at| now < *at + CURRENT && !frozen.contains_key(node));
+        probes.retain(|node, at| now < *at + REPORT_LIFETIME && !frozen.contains_key(node));
         probes.keys().copied().collect()
     }
 
@@ -108,29 +110,29 @@ impl Members {
     }
 
     /// Sends this node's report to all connected members.
-    pub fn send_note(&self, note: &Note) {
+    pub fn send_freeze_report(&self, note: &FreezeReport) {
         let message = serde_json::to_vec(note).expect("a note has only plain fields");
         self.peers.order_all(&Topic::Frozen.encode(&message));
     }
 
     /// Locks the state machine that decides when this frozen node exits or may restart.
-    pub fn freeze(&self) -> MutexGuard<'_, Freeze> {
+    pub fn freeze_state(&self) -> MutexGuard<'_, FreezeState> {
         lock(&self.heard.frozen.own)
     }
 
     /// The cluster as this frozen node sees it.
-    pub fn frozen_view(&self, me: NodeId, rank: Rank) -> View {
+    pub fn frozen_view(&self, me: NodeId, rank: ForwardingRank) -> FrozenView {
         let (group, notes, running) = (self.group(), self.heard.frozen.current(), self.running());
         let (connected, stopping) = (self.peers.connected(), self.heard.stopping.load());
         let other = |node| match notes.get(&node) {
-            _ if stopping.contains(&node) || !connected.contains(&node) => Other::Absent,
-            Some(note) if note.failure.is_some() => Other::Frozen(note.rank, note.turn),
-            _ if !running.contains(&node) => Other::Absent,
-            Some(note) => Other::Running(note.rank),
-            None => Other::Running(self.rank_of_older_release(node).unwrap_or_default()),
+            _ if stopping.contains(&node) || !connected.contains(&node) => OtherMember::Absent,
+            Some(note) if note.failure.is_some() => OtherMember::Frozen(note.rank, note.turn),
+            _ if !running.contains(&node) => OtherMember::Absent,
+            Some(note) => OtherMember::Running(note.rank),
+            None => OtherMember::Running(self.rank_of_older_release(node).unwrap_or_default()),
         };
         let others: BTreeSet<NodeId> = group.all().into_iter().filter(|node| *node != me).collect();
-        View {
+        FrozenView {
             me,
             rank,
             is_isolated: self.is_isolated(),
@@ -141,7 +143,7 @@ impl Members {
 
     /// Estimates the rank of a member whose release sends no reports, since a rollback can be the remedy for
     /// a freeze. Such a member forwards if it is in sync with a leader.
-    fn rank_of_older_release(&self, node: NodeId) -> Option<Rank> {
+    fn rank_of_older_release(&self, node: NodeId) -> Option<ForwardingRank> {
         let peer = self
             .peers
             .status()
@@ -150,7 +152,7 @@ impl Members {
         let reports = self.heard.stand_ins.reports(clock::since_boot());
         let (_, report) = reports.into_iter().find(|(from, _)| *from == node)?;
         let serves = !self.is_witness(node) && !report.health.is_sick();
-        (serves && peer.hello?.newest_version < NOTES_FROM).then(|| report.extent.into())
+        (serves && peer.hello?.newest_version < REPORTS_SINCE_VERSION).then(|| report.extent.into())
     }
 }
 

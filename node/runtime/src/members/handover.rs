@@ -13,60 +13,65 @@ use holdfast_protocol::Group;
 
 /// For each group, the handover phase and the number of tunnels with work in progress.
 #[derive(Debug)]
-pub struct Departures {
+pub struct GroupHandovers {
     under_way: [AtomicU32; 256],
     phases: [AtomicU8; 256],
 }
 
-const STAYS: u8 = 0;
-const FINISHES: u8 = 1;
-const HOLDS_CALLS: u8 = 2;
-const LEAVES: u8 = 3;
+const PHASE_IDLE: u8 = 0;
+const PHASE_FINISHING: u8 = 1;
+const PHASE_HOLDING_CALLS: u8 = 2;
+const PHASE_LEAVING: u8 = 3;
 
-impl Default for Departures {
+impl Default for GroupHandovers {
     fn default() -> Self {
         Self {
             under_way: std::array::from_fn(|_| AtomicU32::new(0)),
-            phases: std::array::from_fn(|_| AtomicU8::new(STAYS)),
+            phases: std::array::from_fn(|_| AtomicU8::new(PHASE_IDLE)),
         }
     }
 }
 
-impl Departures {
+impl GroupHandovers {
     /// Starts the handover of a group. Returns `false` if another caller has already started it.
     pub fn claim(&self, group: Group) -> bool {
         let phase = &self.phases[group.index()];
-        phase.compare_exchange(STAYS, FINISHES, Relaxed, Relaxed).is_ok()
+        phase
+            .compare_exchange(PHASE_IDLE, PHASE_FINISHING, Relaxed, Relaxed)
+            .is_ok()
     }
 
     /// Sets the handover phase. Only the caller that claimed the group may do this.
     pub fn set_phase(&self, group: Group, phase: Phase) {
         let phase = match phase {
-            Phase::Finishing { holds_calls: false } => FINISHES,
-            Phase::Finishing { holds_calls: true } => HOLDS_CALLS,
-            Phase::Leaving => LEAVES,
+            Phase::Finishing { holds_calls: false } => PHASE_FINISHING,
+            Phase::Finishing { holds_calls: true } => PHASE_HOLDING_CALLS,
+            Phase::Leaving => PHASE_LEAVING,
         };
         self.phases[group.index()].store(phase, Relaxed);
     }
 
     /// Ends the handover, whether or not the group has moved.
     pub fn release(&self, group: Group) {
-        self.phases[group.index()].store(STAYS, Relaxed);
+        self.phases[group.index()].store(PHASE_IDLE, Relaxed);
     }
 
     /// Returns whether the group is being handed over. Nothing new should be placed in such a group.
     pub fn is_going(&self, group: Group) -> bool {
-        self.phases[group.index()].load(Relaxed) != STAYS
+        self.phases[group.index()].load(Relaxed) != PHASE_IDLE
     }
 
     /// Returns whether replies to the group's new calls are delayed.
     pub fn holds_calls(&self, group: Group) -> bool {
-        matches!(self.phases[group.index()].load(Relaxed), HOLDS_CALLS | LEAVES)
+        matches!(
+            self.phases[group.index()].load(Relaxed),
+            PHASE_HOLDING_CALLS | PHASE_LEAVING
+        )
     }
 
     /// Returns whether the group's incoming messages are left to the next owner.
     pub fn is_leaving(&self, group: Group) -> bool {
-        self.phases[group.index()].load(Relaxed) == LEAVES
+        self.phases[group.index()].load(Relaxed) == PHASE_LEAVING
     }
 
     /// Returns whether any tunnel of the group has work in progress.
@@ -77,15 +82,15 @@ impl Departures {
 
 /// One tunnel's entry in its group's count of tunnels with work in progress. Dropping the flag clears it.
 #[derive(Debug)]
-pub struct UnderWayFlag {
-    departures: Arc<Departures>,
+pub struct InProgressFlag {
+    departures: Arc<GroupHandovers>,
     group: Group,
     under_way: bool,
 }
 
-impl UnderWayFlag {
+impl InProgressFlag {
     /// Creates a cleared flag.
-    pub fn new(departures: Arc<Departures>, group: Group) -> Self {
+    pub fn new(departures: Arc<GroupHandovers>, group: Group) -> Self {
         Self {
             departures,
             group,
@@ -105,7 +110,7 @@ impl UnderWayFlag {
     }
 }
 
-impl Drop for UnderWayFlag {
+impl Drop for InProgressFlag {
     fn drop(&mut self) {
         self.set(false);
     }
@@ -114,9 +119,9 @@ impl Drop for UnderWayFlag {
 /// A handover message between nodes, sent in a `Frame::Order`. Releases that do not support a message ignore
 /// it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Notice {
+pub enum HandoverMessage {
     /// Asks the receiver to hand over some of its groups.
-    HandOver(HandOver),
+    HandOver(HandoverRequest),
     /// The sender is shutting down and must not be given groups.
     Stopping,
     /// An operator has drained the receiver, which must not take its groups back automatically.
@@ -125,7 +130,7 @@ pub enum Notice {
 
 /// A request to an owner to hand over groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct HandOver {
+pub struct HandoverRequest {
     /// The groups, in ascending order.
     pub groups: Vec<Group>,
     /// The new owner, provided that it can take the groups when they are ready.
@@ -143,7 +148,7 @@ const DRAINED: u8 = 0xdf;
 /// Length of the group bitmap, which has one bit per group, lowest group first.
 const GROUP_OCTETS: usize = 32;
 
-impl Notice {
+impl HandoverMessage {
     pub fn encode(&self) -> Vec<u8> {
         let order = match self {
             Self::Stopping => return vec![STOPPING],
@@ -169,7 +174,7 @@ impl Notice {
                 let (to, groups) = rest.split_first_chunk::<8>()?;
                 let groups: &[u8; GROUP_OCTETS] = groups.try_into().ok()?;
                 let is_in = |group: &Group| groups[group.index() / 8] >> (group.index() % 8) & 1 == 1;
-                Some(Self::HandOver(HandOver {
+                Some(Self::HandOver(HandoverRequest {
                     groups: Group::all().filter(is_in).collect(),
                     to: NodeId::new(u64::from_be_bytes(*to)),
                     lead: *lead == 1,
@@ -185,33 +190,39 @@ mod tests {
     use super::*;
 
     #[test]
-    fn orders_read_as_they_were_written_and_nothing_else_does() {
-        let order = HandOver {
+    fn messages_round_trip_and_other_input_is_rejected() {
+        let order = HandoverRequest {
             groups: vec![Group::new(0), Group::new(9), Group::new(255)],
             to: NodeId::new(3),
             lead: true,
         };
-        let octets = Notice::HandOver(order.clone()).encode();
+        let octets = HandoverMessage::HandOver(order.clone()).encode();
         let mut expected = vec![0xd0, 1, 0, 0, 0, 0, 0, 0, 0, 3, 0x01, 0x02];
         expected.extend([0; 29]);
         expected.push(0x80);
         assert_eq!(octets, expected);
-        assert_eq!(Notice::decode(&octets), Some(Notice::HandOver(order)));
-        assert_eq!(Notice::decode(&Notice::Stopping.encode()), Some(Notice::Stopping));
-        assert_eq!(Notice::decode(&octets[..41]), None);
-        assert_eq!(Notice::decode(&[octets.as_slice(), &[0]].concat()), None);
-        assert_eq!(Notice::decode(&[0xd0, 0, 0, 9]), None, "a disconnect");
-        assert_eq!(Notice::decode(&[]), None);
+        assert_eq!(
+            HandoverMessage::decode(&octets),
+            Some(HandoverMessage::HandOver(order))
+        );
+        assert_eq!(
+            HandoverMessage::decode(&HandoverMessage::Stopping.encode()),
+            Some(HandoverMessage::Stopping)
+        );
+        assert_eq!(HandoverMessage::decode(&octets[..41]), None);
+        assert_eq!(HandoverMessage::decode(&[octets.as_slice(), &[0]].concat()), None);
+        assert_eq!(HandoverMessage::decode(&[0xd0, 0, 0, 9]), None, "a disconnect");
+        assert_eq!(HandoverMessage::decode(&[]), None);
     }
 
     #[test]
-    fn a_group_is_claimed_by_one_and_its_tunnels_words_go_with_them() {
-        let departures = Arc::new(Departures::default());
+    fn group_is_claimed_once_and_dropped_flags_clear_work_in_progress() {
+        let departures = Arc::new(GroupHandovers::default());
         assert!(departures.claim(Group::new(7)) && !departures.claim(Group::new(7)));
         assert!(departures.is_going(Group::new(7)) && !departures.holds_calls(Group::new(7)));
         departures.set_phase(Group::new(7), Phase::Leaving);
         assert!(departures.is_leaving(Group::new(7)) && departures.holds_calls(Group::new(7)));
-        let mut words = [(); 2].map(|()| UnderWayFlag::new(departures.clone(), Group::new(7)));
+        let mut words = [(); 2].map(|()| InProgressFlag::new(departures.clone(), Group::new(7)));
         words.iter_mut().for_each(|word| word.set(true));
         words[0].set(true);
         words[0].set(false);

@@ -12,14 +12,14 @@ use holdfast_management::api::{Condition, ConditionCode};
 const LOG_TARGET: &str = "holdfast::members::probe_ways";
 
 /// UDP is considered blocked when heartbeats have arrived only over TCP for this long.
-const MISSED: Duration = Duration::from_secs(3);
+const UDP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// When each member's heartbeats last arrived over UDP and over TCP, as time since boot.
 #[derive(Debug, Default)]
-pub struct ProbeWays(Mutex<BTreeMap<NodeId, Ways>>);
+pub struct HeartbeatTransports(Mutex<BTreeMap<NodeId, LastHeartbeats>>);
 
 #[derive(Clone, Copy, Debug)]
-struct Ways {
+struct LastHeartbeats {
     /// The time of the last UDP heartbeat. It starts at the first TCP heartbeat.
     datagram: Duration,
     stream: Duration,
@@ -27,7 +27,7 @@ struct Ways {
     is_missed: bool,
 }
 
-impl ProbeWays {
+impl HeartbeatTransports {
     /// Records a heartbeat that arrived over UDP.
     pub fn by_datagram(&self, now: Duration, from: NodeId) {
         let mut members = self.lock();
@@ -43,19 +43,19 @@ impl ProbeWays {
     /// Records a heartbeat that arrived over TCP.
     pub fn by_stream(&self, now: Duration, from: NodeId) {
         let mut members = self.lock();
-        let ways = members.entry(from).or_insert(Ways {
+        let ways = members.entry(from).or_insert(LastHeartbeats {
             datagram: now,
             stream: now,
             is_missed: false,
         });
         // Restart the timeout if TCP heartbeats were missing too.
-        if now > ways.stream + MISSED {
+        if now > ways.stream + UDP_TIMEOUT {
             ways.datagram = now;
         }
         ways.stream = now;
-        if !ways.is_missed && now > ways.datagram + MISSED {
+        if !ways.is_missed && now > ways.datagram + UDP_TIMEOUT {
             ways.is_missed = true;
-            tracing::warn!(target: LOG_TARGET, "{}", text(from));
+            tracing::warn!(target: LOG_TARGET, "{}", warning_text(from));
         }
     }
 
@@ -64,16 +64,16 @@ impl ProbeWays {
         let members = self.lock();
         let missed = members.iter().filter(|(_, ways)| ways.is_missed);
         missed
-            .map(|(node, _)| ConditionCode::MemberNoUdp.about(node, text(*node)))
+            .map(|(node, _)| ConditionCode::MemberNoUdp.about(node, warning_text(*node)))
             .collect()
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Ways>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, LastHeartbeats>> {
         self.0.lock().expect("nothing panics with it locked")
     }
 }
 
-fn text(node: NodeId) -> String {
+fn warning_text(node: NodeId) -> String {
     format!(
         "no UDP arrives from node {node}, only TCP, so a failure of either node may be detected late; allow \
          UDP between the members on the [cluster] listen port"
@@ -85,8 +85,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn datagrams_are_missed_while_the_stream_goes_on() {
-        let (ways, node) = (ProbeWays::default(), NodeId::new(2));
+    fn warns_when_heartbeats_arrive_only_over_tcp() {
+        let (ways, node) = (HeartbeatTransports::default(), NodeId::new(2));
         let at = Duration::from_secs;
         ways.by_datagram(at(1), node);
         for second in 2..=5 {

@@ -8,7 +8,7 @@ use holdfast_cluster::NodeId;
 use ipnet::IpNet;
 
 /// The message's type octet. See [`super::handover`] for other types.
-const HOST: u8 = 0xd4;
+const HOST_NETWORKS_TAG: u8 = 0xd4;
 
 /// Maximum networks per member; a typical host has a few dozen. The sender truncates a longer list, and the
 /// receiver rejects one.
@@ -16,9 +16,9 @@ pub const HOST_NETWORKS_MAX: usize = 1_024;
 
 /// The host networks that each member last reported.
 #[derive(Debug, Default)]
-pub struct Hosts(Mutex<BTreeMap<NodeId, Vec<IpNet>>>);
+pub struct MemberHostNetworks(Mutex<BTreeMap<NodeId, Vec<IpNet>>>);
 
-impl Hosts {
+impl MemberHostNetworks {
     /// Stores a member's report.
     pub(crate) fn set(&self, node: NodeId, networks: Vec<IpNet>) {
         self.lock().insert(node, networks);
@@ -37,7 +37,7 @@ impl Hosts {
 /// Encodes each network as prefix length, address length and address. Releases that do not support the
 /// message ignore it.
 pub fn encode(networks: &[IpNet]) -> Vec<u8> {
-    let mut octets = vec![HOST];
+    let mut octets = vec![HOST_NETWORKS_TAG];
     for net in networks.iter().take(HOST_NETWORKS_MAX) {
         octets.push(net.prefix_len());
         match net {
@@ -56,7 +56,7 @@ pub fn encode(networks: &[IpNet]) -> Vec<u8> {
 
 /// Decodes a message. Returns `None` if it is malformed or of another type.
 pub fn decode(octets: &[u8]) -> Option<Vec<IpNet>> {
-    let mut rest = octets.strip_prefix(&[HOST])?;
+    let mut rest = octets.strip_prefix(&[HOST_NETWORKS_TAG])?;
     let mut networks = Vec::new();
     while let Some((&[length, size], more)) = rest.split_first_chunk() {
         let (address, more) = more.split_at_checked(size.into())?;
@@ -74,22 +74,22 @@ pub fn decode(octets: &[u8]) -> Option<Vec<IpNet>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::members::config_consistency::Agreement;
-    use crate::members::handover::Notice;
-    use crate::members::leader_commands::Message;
-    use crate::members::remote_session_commands::{RemoteOrder, StillThere};
+    use crate::members::config_consistency::ConfigDigests;
+    use crate::members::handover::HandoverMessage;
+    use crate::members::leader_commands::LeaderMessage;
+    use crate::members::remote_session_commands::{EchoAnswered, RemoteCommand};
 
     #[test]
-    fn a_host_is_read_as_it_was_written_and_is_no_other_order() {
+    fn host_networks_round_trip_and_match_no_other_message_type() {
         let networks = ["10.0.0.7/32", "172.16.0.0/12", "2001:db8::7/128"];
         let networks = networks.map(|text| text.parse::<IpNet>().expect("a network"));
         let octets = encode(&networks);
         assert_eq!(decode(&octets), Some(networks.to_vec()));
         assert_eq!(decode(&encode(&[])), Some(Vec::new()));
-        assert!(Agreement::decode(&octets).is_none() && Notice::decode(&octets).is_none());
-        assert!(Message::decode(&octets).is_none() && RemoteOrder::decode(&octets).is_none());
-        assert!(StillThere::decode(&octets).is_none());
-        assert_eq!(crate::members::relay_codec::disconnect_from(&octets), None);
+        assert!(ConfigDigests::decode(&octets).is_none() && HandoverMessage::decode(&octets).is_none());
+        assert!(LeaderMessage::decode(&octets).is_none() && RemoteCommand::decode(&octets).is_none());
+        assert!(EchoAnswered::decode(&octets).is_none());
+        assert_eq!(crate::members::relay_codec::decode_disconnect(&octets), None);
         for length in 0..octets.len() {
             assert!(
                 decode(&octets[..length]).is_none_or(|some| some.len() < 3),
@@ -97,11 +97,11 @@ mod tests {
             );
         }
         assert_eq!(
-            decode(&[HOST, 33, 4, 10, 0, 0, 7]),
+            decode(&[HOST_NETWORKS_TAG, 33, 4, 10, 0, 0, 7]),
             None,
             "longer than an address"
         );
-        assert_eq!(decode(&[HOST, 8, 5, 10, 0, 0, 7, 1]), None);
+        assert_eq!(decode(&[HOST_NETWORKS_TAG, 8, 5, 10, 0, 0, 7, 1]), None);
         let many = vec![networks[0]; HOST_NETWORKS_MAX + 1];
         assert_eq!(
             decode(&encode(&many)).map(|some| some.len()),

@@ -11,13 +11,13 @@ use std::time::{Duration, Instant};
 use holdfast_cluster::NodeId;
 
 /// The message's type octet. See [`super::handover`] for other types.
-const KNOCK: u8 = 0xd6;
+const JOIN_REQUEST_TAG: u8 = 0xd6;
 /// How long a join request is valid. A node that is still waiting repeats its request.
-pub const KNOCK_COUNTS: Duration = Duration::from_secs(5);
+pub const JOIN_REQUEST_LIFETIME: Duration = Duration::from_secs(5);
 
 /// A node's request to join the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Knock {
+pub struct JoinRequest {
     /// The boot ID of the sending process. Requests of earlier processes are ignored.
     pub boot: u64,
     /// Whether the node was a member and has lost its data. It must then be removed before it can be added
@@ -25,17 +25,17 @@ pub struct Knock {
     pub has_lost: bool,
 }
 
-impl Knock {
+impl JoinRequest {
     /// Encodes the request. Releases that do not support it ignore it.
     pub fn encode(self) -> Vec<u8> {
-        let mut octets = vec![KNOCK, u8::from(self.has_lost)];
+        let mut octets = vec![JOIN_REQUEST_TAG, u8::from(self.has_lost)];
         octets.extend(self.boot.to_be_bytes());
         octets
     }
 
     /// Decodes a request. Returns `None` for other messages.
     pub fn decode(octets: &[u8]) -> Option<Self> {
-        let [KNOCK, lost, boot @ ..] = octets else {
+        let [JOIN_REQUEST_TAG, lost, boot @ ..] = octets else {
             return None;
         };
         Some(Self {
@@ -47,20 +47,21 @@ impl Knock {
 
 /// The most recent join request of each node.
 #[derive(Debug, Default)]
-pub struct Knocks(Mutex<BTreeMap<NodeId, (Knock, Instant)>>);
+pub struct JoinRequests(Mutex<BTreeMap<NodeId, (JoinRequest, Instant)>>);
 
-impl Knocks {
-    pub(crate) fn heard(&self, from: NodeId, knock: Knock) {
+impl JoinRequests {
+    pub(crate) fn record(&self, from: NodeId, knock: JoinRequest) {
         let mut all = self.0.lock().expect("nothing panics with the map locked");
         all.insert(from, (knock, Instant::now()));
     }
 
     /// Returns the unexpired requests of currently connected processes. `boot` returns a node's current boot
     /// ID.
-    pub fn waiting(&self, boot: impl Fn(NodeId) -> Option<u64>) -> BTreeMap<NodeId, Knock> {
+    pub fn waiting(&self, boot: impl Fn(NodeId) -> Option<u64>) -> BTreeMap<NodeId, JoinRequest> {
         let mut all = self.0.lock().expect("nothing panics with the map locked");
-        all.retain(|_, (_, at)| at.elapsed() < KNOCK_COUNTS);
-        let is_there = |(node, (knock, _)): &(&NodeId, &(Knock, Instant))| boot(**node) == Some(knock.boot);
+        all.retain(|_, (_, at)| at.elapsed() < JOIN_REQUEST_LIFETIME);
+        let is_there =
+            |(node, (knock, _)): &(&NodeId, &(JoinRequest, Instant))| boot(**node) == Some(knock.boot);
         all.iter()
             .filter(is_there)
             .map(|(node, (knock, _))| (*node, *knock))
@@ -70,7 +71,7 @@ impl Knocks {
 
 /// The cluster state from which the next automatic membership change is decided.
 #[derive(Clone, Debug, Default)]
-pub struct View {
+pub struct MembershipView {
     pub me: NodeId,
     /// [`NodeId::NONE`] while there is no leader.
     pub leader: NodeId,
@@ -82,20 +83,20 @@ pub struct View {
     pub alive: BTreeSet<NodeId>,
     /// The nodes whose configuration has a different member list.
     pub differ: BTreeSet<NodeId>,
-    pub knocks: BTreeMap<NodeId, Knock>,
+    pub knocks: BTreeMap<NodeId, JoinRequest>,
 }
 
 /// The next change to the membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum MembershipStep {
     Add(NodeId),
     Remove(NodeId),
 }
 
-impl View {
+impl MembershipView {
     /// Returns the next membership change. Returns `None` if no change is needed, if another node is
     /// responsible, or while the member lists of the remaining members still differ.
-    pub fn next_step(&self) -> Option<Step> {
+    pub fn next_step(&self) -> Option<MembershipStep> {
         let stays = |node: &&NodeId| self.group.contains(*node) && self.alive.contains(*node);
         // A leader that is being removed has an outdated or unrelated configuration, so another member acts.
         let acts = match self.listed.contains(&self.leader) {
@@ -118,7 +119,9 @@ impl View {
         let unlisted = unlisted.max_by_key(|node| (!self.alive.contains(*node), **node));
         let new = knocking().find(|(node, knock)| !knock.has_lost && !self.voters.contains(*node));
         let remove = lost.map(|(node, _)| *node).or(unlisted.copied());
-        remove.map(Step::Remove).or(new.map(|(node, _)| Step::Add(*node)))
+        remove
+            .map(MembershipStep::Remove)
+            .or(new.map(|(node, _)| MembershipStep::Add(*node)))
     }
 }
 
@@ -131,27 +134,27 @@ mod tests {
     }
 
     /// Returns a view of three members with the same configuration and node 1 as leader.
-    fn view(listed: &[u64]) -> View {
-        View {
+    fn view(listed: &[u64]) -> MembershipView {
+        MembershipView {
             me: NodeId::new(1),
             leader: NodeId::new(1),
             listed: ids(listed),
             group: ids(&[1, 2, 3]),
             voters: ids(&[1, 2, 3]),
             alive: ids(&[1, 2, 3]),
-            ..View::default()
+            ..MembershipView::default()
         }
     }
 
-    fn knocks(node: u64, has_lost: bool) -> BTreeMap<NodeId, Knock> {
-        [(NodeId::new(node), Knock { boot: 7, has_lost })].into()
+    fn join_requests(node: u64, has_lost: bool) -> BTreeMap<NodeId, JoinRequest> {
+        [(NodeId::new(node), JoinRequest { boot: 7, has_lost })].into()
     }
 
-    const ADD_4: Option<Step> = Some(Step::Add(NodeId::new(4)));
-    const REMOVE_3: Option<Step> = Some(Step::Remove(NodeId::new(3)));
+    const ADD_4: Option<MembershipStep> = Some(MembershipStep::Add(NodeId::new(4)));
+    const REMOVE_3: Option<MembershipStep> = Some(MembershipStep::Remove(NodeId::new(3)));
 
     #[test]
-    fn nothing_is_done_while_all_is_as_the_files_say() {
+    fn no_change_without_a_join_request_or_an_unlisted_member() {
         assert_eq!(view(&[1, 2, 3]).next_step(), None);
         assert_eq!(
             view(&[1, 2, 3, 4]).next_step(),
@@ -161,28 +164,28 @@ mod tests {
     }
 
     #[test]
-    fn who_knocks_and_is_in_the_file_is_taken_in() {
-        let grown = View {
-            knocks: knocks(4, false),
+    fn configured_node_is_added_on_its_join_request() {
+        let grown = MembershipView {
+            knocks: join_requests(4, false),
             ..view(&[1, 2, 3, 4])
         };
         assert_eq!(grown.next_step(), ADD_4);
-        let half = View {
+        let half = MembershipView {
             group: ids(&[1, 2, 3, 4]),
             ..grown.clone()
         };
         assert_eq!(half.next_step(), ADD_4, "it has no vote yet");
-        let other = View {
+        let other = MembershipView {
             me: NodeId::new(2),
             ..grown.clone()
         };
         assert_eq!(other.next_step(), None, "the leader acts");
-        let strange = View {
+        let strange = MembershipView {
             listed: ids(&[1, 2, 3]),
             ..grown.clone()
         };
         assert_eq!(strange.next_step(), None, "it is in no file");
-        let unsettled = View {
+        let unsettled = MembershipView {
             differ: ids(&[3]),
             ..grown
         };
@@ -190,34 +193,34 @@ mod tests {
     }
 
     #[test]
-    fn who_is_in_no_file_is_taken_out_once_the_others_agree() {
+    fn unlisted_member_is_removed_once_the_other_configurations_agree() {
         assert_eq!(view(&[1, 2]).next_step(), REMOVE_3);
-        let its_file = View {
+        let its_file = MembershipView {
             differ: ids(&[3]),
             ..view(&[1, 2])
         };
         assert_eq!(its_file.next_step(), REMOVE_3, "its own file does not count");
-        let unsettled = View {
+        let unsettled = MembershipView {
             differ: ids(&[2]),
             ..view(&[1, 2])
         };
         assert_eq!(unsettled.next_step(), None);
-        let gone = View {
+        let gone = MembershipView {
             alive: ids(&[1, 2]),
             ..view(&[1, 2])
         };
         assert_eq!(gone.next_step(), REMOVE_3, "dead or alive");
-        let half_dead = View {
+        let half_dead = MembershipView {
             group: ids(&[1, 2, 3, 4, 5]),
             alive: ids(&[1, 2, 5]),
             ..view(&[1, 2, 3])
         };
         assert_eq!(
             half_dead.next_step(),
-            Some(Step::Remove(NodeId::new(4))),
+            Some(MembershipStep::Remove(NodeId::new(4))),
             "the dead first"
         );
-        let leads = |leader, me| View {
+        let leads = |leader, me| MembershipView {
             leader: NodeId::new(leader),
             me: NodeId::new(me),
             ..view(&[1, 2])
@@ -228,29 +231,29 @@ mod tests {
     }
 
     #[test]
-    fn who_has_lost_its_disk_is_taken_out_first() {
-        let lost = View {
-            knocks: knocks(3, true),
+    fn member_that_lost_its_data_is_removed_before_it_rejoins() {
+        let lost = MembershipView {
+            knocks: join_requests(3, true),
             alive: ids(&[1, 2]),
             ..view(&[1, 2, 3])
         };
         assert_eq!(lost.next_step(), REMOVE_3);
-        let out = View {
+        let out = MembershipView {
             group: ids(&[1, 2]),
             voters: ids(&[1, 2]),
             ..lost.clone()
         };
         assert_eq!(out.next_step(), None, "it has to begin anew first");
-        let again = View {
-            knocks: knocks(3, false),
+        let again = MembershipView {
+            knocks: join_requests(3, false),
             ..out
         };
-        assert_eq!(again.next_step(), Some(Step::Add(NodeId::new(3))));
+        assert_eq!(again.next_step(), Some(MembershipStep::Add(NodeId::new(3))));
     }
 
     #[test]
-    fn a_knock_comes_as_it_went_and_counts_for_its_process_alone() {
-        let knock = Knock {
+    fn join_request_round_trips_and_is_valid_only_for_its_process() {
+        let knock = JoinRequest {
             boot: u64::MAX - 1,
             has_lost: true,
         };
@@ -260,11 +263,11 @@ mod tests {
             4,
             "taken for the end of a session by older programs"
         );
-        assert_eq!(Knock::decode(&octets), Some(knock));
-        assert_eq!(Knock::decode(&octets[1..]), None);
-        assert_eq!(Knock::decode(&octets[..5]), None);
-        let knocks = Knocks::default();
-        knocks.heard(NodeId::new(4), knock);
+        assert_eq!(JoinRequest::decode(&octets), Some(knock));
+        assert_eq!(JoinRequest::decode(&octets[1..]), None);
+        assert_eq!(JoinRequest::decode(&octets[..5]), None);
+        let knocks = JoinRequests::default();
+        knocks.record(NodeId::new(4), knock);
         assert_eq!(knocks.waiting(|_| Some(knock.boot)).len(), 1);
         assert_eq!(knocks.waiting(|_| Some(1)).len(), 0);
     }

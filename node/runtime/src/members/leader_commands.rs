@@ -11,25 +11,25 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use holdfast_cluster::NodeId;
-use holdfast_management::api::{ApiError, ClusterOrder};
+use holdfast_management::api::{ApiError, ClusterOperation};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 
 /// Maximum queued commands from other nodes. Further commands are dropped and counted.
-const ORDERS_MAX: usize = 16;
+const COMMANDS_MAX: usize = 16;
 
 /// The timeout of a request from an older release, which does not send one.
-const PATIENCE_UNSAID: Duration = Duration::from_secs(26);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(26);
 
 /// Upper limit for the timeout in a request.
-const PATIENCE_MAX: Duration = Duration::from_secs(60);
+const TIMEOUT_MAX: Duration = Duration::from_secs(60);
 
 /// How long a notice that this node is not a member is valid. The notice is repeated every second.
-const WORD: Duration = Duration::from_secs(5);
+const NOT_MEMBER_LIFETIME: Duration = Duration::from_secs(5);
 
-const ASK: u8 = 2;
-const ANSWER: u8 = 3;
-const NO_MEMBER: u8 = 4;
+const REQUEST_TAG: u8 = 2;
+const REPLY_TAG: u8 = 3;
+const NOT_MEMBER_TAG: u8 = 4;
 
 /// The result of a command that the leader executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,25 +49,25 @@ pub enum Outcome {
 }
 
 /// The result that the requester receives.
-pub type Answer = Result<Outcome, ApiError>;
+pub type LeaderResult = Result<Outcome, ApiError>;
 
 /// A request to the leader, its reply, or a notice of removal.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Message {
+pub enum LeaderMessage {
     /// A command for the leader to execute.
-    Ask(Asked),
+    Ask(LeaderRequest),
     /// The leader's reply.
-    Answered(Answered),
+    Answered(LeaderReply),
     /// The receiver is not a member of the Raft group.
     NoMember,
 }
 
 /// A command that is sent to the leader.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Asked {
+pub struct LeaderRequest {
     /// Matches the reply to this request.
     pub token: u64,
-    pub order: ClusterOrder,
+    pub order: ClusterOperation,
     /// The requester's remaining timeout in milliseconds. Older releases omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remaining_ms: Option<u64>,
@@ -75,35 +75,35 @@ pub struct Asked {
 
 /// A request that waits to be executed.
 #[derive(Debug)]
-pub struct Waiting {
+pub struct QueuedRequest {
     /// The requesting node.
     pub from: NodeId,
-    pub asked: Asked,
+    pub asked: LeaderRequest,
     /// When the requester times out and reports that to its operator.
     pub until: Instant,
 }
 
 /// The leader's reply to a request.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Answered {
+pub struct LeaderReply {
     /// The token of the request.
     pub token: u64,
-    pub answer: Answer,
+    pub answer: LeaderResult,
 }
 
-impl Asked {
+impl LeaderRequest {
     fn remaining(&self) -> Duration {
         let said = self.remaining_ms.map(Duration::from_millis);
-        said.unwrap_or(PATIENCE_UNSAID).min(PATIENCE_MAX)
+        said.unwrap_or(DEFAULT_TIMEOUT).min(TIMEOUT_MAX)
     }
 }
 
-impl Message {
+impl LeaderMessage {
     pub fn encode(&self) -> Vec<u8> {
         let (tag, text) = match self {
-            Self::Ask(asked) => (ASK, serde_json::to_vec(asked)),
-            Self::Answered(answered) => (ANSWER, serde_json::to_vec(answered)),
-            Self::NoMember => (NO_MEMBER, Ok(Vec::new())),
+            Self::Ask(asked) => (REQUEST_TAG, serde_json::to_vec(asked)),
+            Self::Answered(answered) => (REPLY_TAG, serde_json::to_vec(answered)),
+            Self::NoMember => (NOT_MEMBER_TAG, Ok(Vec::new())),
         };
         let mut octets = vec![tag];
         octets.extend(text.expect("numbers and texts can be written as JSON"));
@@ -114,9 +114,9 @@ impl Message {
     pub fn decode(octets: &[u8]) -> Option<Self> {
         let (tag, text) = octets.split_first()?;
         match *tag {
-            ASK => serde_json::from_slice(text).ok().map(Self::Ask),
-            ANSWER => serde_json::from_slice(text).ok().map(Self::Answered),
-            NO_MEMBER if text.is_empty() => Some(Self::NoMember),
+            REQUEST_TAG => serde_json::from_slice(text).ok().map(Self::Ask),
+            REPLY_TAG => serde_json::from_slice(text).ok().map(Self::Answered),
+            NOT_MEMBER_TAG if text.is_empty() => Some(Self::NoMember),
             _ => None,
         }
     }
@@ -124,18 +124,18 @@ impl Message {
 
 /// This node's requests that await the leader's reply, and the queue of other nodes' requests.
 #[derive(Debug)]
-pub struct LeaderOrders {
+pub struct LeaderCommands {
     next: AtomicU64,
-    waiting: Mutex<BTreeMap<u64, oneshot::Sender<Answer>>>,
-    asked: mpsc::Sender<Waiting>,
-    inbox: Mutex<Option<mpsc::Receiver<Waiting>>>,
+    waiting: Mutex<BTreeMap<u64, oneshot::Sender<LeaderResult>>>,
+    asked: mpsc::Sender<QueuedRequest>,
+    inbox: Mutex<Option<mpsc::Receiver<QueuedRequest>>>,
     /// The sender and the time of the last notice that this node is not a member.
     no_member: Mutex<Option<(NodeId, Instant)>>,
 }
 
-impl Default for LeaderOrders {
+impl Default for LeaderCommands {
     fn default() -> Self {
-        let (asked, inbox) = mpsc::channel(ORDERS_MAX);
+        let (asked, inbox) = mpsc::channel(COMMANDS_MAX);
         Self {
             next: AtomicU64::new(1),
             waiting: Mutex::default(),
@@ -146,22 +146,22 @@ impl Default for LeaderOrders {
     }
 }
 
-impl LeaderOrders {
+impl LeaderCommands {
     /// Handles a message from another node. Returns `false` if a request was dropped because the queue is
     /// full.
-    pub fn take(&self, from: NodeId, message: Message) -> bool {
+    pub fn take(&self, from: NodeId, message: LeaderMessage) -> bool {
         match message {
-            Message::Ask(asked) => {
+            LeaderMessage::Ask(asked) => {
                 let until = Instant::now() + asked.remaining();
-                return self.asked.try_send(Waiting { from, asked, until }).is_ok();
+                return self.asked.try_send(QueuedRequest { from, asked, until }).is_ok();
             }
-            Message::Answered(Answered { token, answer }) => {
+            LeaderMessage::Answered(LeaderReply { token, answer }) => {
                 if let Some(waiter) = self.waiting().remove(&token) {
                     // The requester may have timed out.
                     let _ = waiter.send(answer);
                 }
             }
-            Message::NoMember => {
+            LeaderMessage::NoMember => {
                 *self.no_member.lock().expect("held for an assignment") = Some((from, Instant::now()));
             }
         }
@@ -169,12 +169,12 @@ impl LeaderOrders {
     }
 
     /// Takes the receiver of other nodes' requests. Later calls return `None`.
-    pub fn inbox(&self) -> Option<mpsc::Receiver<Waiting>> {
+    pub fn inbox(&self) -> Option<mpsc::Receiver<QueuedRequest>> {
         self.inbox.lock().expect("held for a take").take()
     }
 
     /// Registers a request, and returns its token and the channel for its reply.
-    pub fn expect(&self) -> (u64, oneshot::Receiver<Answer>) {
+    pub fn expect(&self) -> (u64, oneshot::Receiver<LeaderResult>) {
         let token = self.next.fetch_add(1, Relaxed);
         let (waiter, answer) = oneshot::channel();
         let mut waiting = self.waiting();
@@ -187,10 +187,11 @@ impl LeaderOrders {
     /// Returns the node that recently reported that this node is not a member.
     pub fn no_member_says(&self) -> Option<NodeId> {
         let said = *self.no_member.lock().expect("held for an assignment");
-        said.filter(|(_, at)| at.elapsed() < WORD).map(|(node, _)| node)
+        said.filter(|(_, at)| at.elapsed() < NOT_MEMBER_LIFETIME)
+            .map(|(node, _)| node)
     }
 
-    fn waiting(&self) -> MutexGuard<'_, BTreeMap<u64, oneshot::Sender<Answer>>> {
+    fn waiting(&self) -> MutexGuard<'_, BTreeMap<u64, oneshot::Sender<LeaderResult>>> {
         self.waiting.lock().expect("nothing panics with the map locked")
     }
 }
@@ -202,63 +203,60 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_come_as_they_went_and_older_orders_are_none_of_them() {
+    fn messages_round_trip_and_do_not_collide_with_older_formats() {
         let refused = ApiError::new(ErrorCode::NotFound, "node 9 is no member");
         for message in [
-            Message::Ask(Asked {
+            LeaderMessage::Ask(LeaderRequest {
                 token: 7,
-                order: ClusterOrder::Add { node: NodeId::new(4) },
+                order: ClusterOperation::Add { node: NodeId::new(4) },
                 remaining_ms: Some(900),
             }),
-            Message::Answered(Answered {
+            LeaderMessage::Answered(LeaderReply {
                 token: 7,
                 answer: Ok(Outcome::Done { groups_moved: 3 }),
             }),
-            Message::Answered(Answered {
+            LeaderMessage::Answered(LeaderReply {
                 token: 8,
                 answer: Err(refused),
             }),
-            Message::NoMember,
+            LeaderMessage::NoMember,
         ] {
             let octets = message.encode();
             assert!(octets.len() != 4 && octets[0] != 1, "taken for an older order");
-            assert_eq!(Message::decode(&octets), Some(message));
+            assert_eq!(LeaderMessage::decode(&octets), Some(message));
         }
-        assert_eq!(Message::decode(&[2, 1, 0, 0]), None, "the end of a session");
-        assert_eq!(Message::decode(&[]), None);
+        assert_eq!(LeaderMessage::decode(&[2, 1, 0, 0]), None, "the end of a session");
+        assert_eq!(LeaderMessage::decode(&[]), None);
     }
 
     #[test]
-    fn no_more_orders_wait_than_there_is_room_for() {
-        let desk = LeaderOrders::default();
+    fn request_queue_is_bounded() {
+        let desk = LeaderCommands::default();
         let ask = |token| {
-            let order = ClusterOrder::Remove { node: NodeId::new(2) };
-            let asked = Asked {
+            let order = ClusterOperation::Remove { node: NodeId::new(2) };
+            let asked = LeaderRequest {
                 token,
                 order,
                 remaining_ms: None,
             };
-            desk.take(NodeId::new(3), Message::Ask(asked))
+            desk.take(NodeId::new(3), LeaderMessage::Ask(asked))
         };
-        assert!((0..ORDERS_MAX as u64).all(ask));
+        assert!((0..COMMANDS_MAX as u64).all(ask));
         assert!(!ask(99));
     }
 
     #[test]
-    fn an_order_waits_no_longer_than_its_asker() {
+    fn queued_request_expires_with_the_requesters_timeout() {
         let remaining = |more: &str| {
             let text = format!("{{\"token\":7,\"order\":{{\"add\":{{\"node\":4}}}}{more}}}");
-            let octets = [&[ASK], text.as_bytes()].concat();
-            match Message::decode(&octets) {
-                Some(Message::Ask(asked)) => asked.remaining(),
+            let octets = [&[REQUEST_TAG], text.as_bytes()].concat();
+            match LeaderMessage::decode(&octets) {
+                Some(LeaderMessage::Ask(asked)) => asked.remaining(),
                 other => panic!("{text}: {other:?}"),
             }
         };
-        assert_eq!(remaining(""), PATIENCE_UNSAID, "of an older version");
+        assert_eq!(remaining(""), DEFAULT_TIMEOUT, "of an older version");
         assert_eq!(remaining(",\"remaining_ms\":900"), Duration::from_millis(900));
-        assert_eq!(
-            remaining(&format!(",\"remaining_ms\":{}", u64::MAX)),
-            PATIENCE_MAX
-        );
+        assert_eq!(remaining(&format!(",\"remaining_ms\":{}", u64::MAX)), TIMEOUT_MAX);
     }
 }

@@ -6,22 +6,22 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use arc_swap::ArcSwap;
 use holdfast_cluster::NodeId;
-use holdfast_io::Entrance;
+use holdfast_io::TlsPacketSink;
 use tokio::sync::mpsc;
 
-use super::config_consistency::Agreements;
+use super::config_consistency::ConfigConsistency;
 use super::counters::CounterListener;
-use super::diagnostic_queries::Inquiries;
-use super::failover_candidates::StandIns;
+use super::diagnostic_queries::DiagnosticQueries;
+use super::failover_candidates::FailoverCandidates;
 use super::fitness::Fitness;
-use super::frozen::Notes;
-use super::handover::HandOver;
-use super::heartbeat_transports::ProbeWays;
-use super::host_addresses::Hosts;
-use super::joining::Knocks;
-use super::leader_commands::LeaderOrders;
-use super::remote_session_commands::RemoteOrders;
-use super::restart_lock::Turns;
+use super::frozen::FreezeReports;
+use super::handover::HandoverRequest;
+use super::heartbeat_transports::HeartbeatTransports;
+use super::host_addresses::MemberHostNetworks;
+use super::joining::JoinRequests;
+use super::leader_commands::LeaderCommands;
+use super::remote_session_commands::RemoteCommandQueue;
+use super::restart_lock::RestartLock;
 use super::topics::{Listeners, Topic};
 
 /// Maximum queued handover requests. Further requests are ignored, and their sender then moves the groups
@@ -43,20 +43,20 @@ pub enum FromPeer {
 
 /// The state received from other members, shared with [`super::Members`].
 #[derive(Debug)]
-pub struct Heard {
-    pub(crate) agreements: Arc<Agreements>,
+pub struct SharedPeerState {
+    pub(crate) agreements: Arc<ConfigConsistency>,
     pub(crate) fitness: Arc<Fitness>,
     pub(crate) counters: Arc<CounterListener>,
-    pub(crate) leader_orders: LeaderOrders,
-    pub(crate) remote_orders: RemoteOrders,
-    pub(crate) inquiries: Inquiries,
-    pub(crate) probe_ways: ProbeWays,
-    pub(crate) stand_ins: StandIns,
-    pub(crate) hosts: Hosts,
-    pub(crate) knocks: Knocks,
+    pub(crate) leader_orders: LeaderCommands,
+    pub(crate) remote_orders: RemoteCommandQueue,
+    pub(crate) inquiries: DiagnosticQueries,
+    pub(crate) probe_ways: HeartbeatTransports,
+    pub(crate) stand_ins: FailoverCandidates,
+    pub(crate) hosts: MemberHostNetworks,
+    pub(crate) knocks: JoinRequests,
     pub(crate) trunks: super::trunks::TrunkReports,
     pub(crate) topics: Listeners,
-    pub(crate) frozen: Arc<Notes>,
+    pub(crate) frozen: Arc<FreezeReports>,
     /// Set when a member connects, because it may have missed earlier reports.
     pub(crate) newcomer: AtomicBool,
     /// An operator has drained this node.
@@ -66,20 +66,20 @@ pub struct Heard {
     /// Members that are being stopped.
     pub(crate) stopping: ArcSwap<BTreeSet<NodeId>>,
     /// The restart lock. It is used only while this node is the leader.
-    pub(crate) turns: Mutex<Turns>,
+    pub(crate) turns: Mutex<RestartLock>,
     /// The boot ID of each member's most recently connected process.
     boots: Mutex<BTreeMap<NodeId, u64>>,
-    pub(crate) hand_overs: mpsc::Sender<HandOver>,
+    pub(crate) hand_overs: mpsc::Sender<HandoverRequest>,
     /// The receiver of handover requests, until the server takes it.
-    pub(crate) ordered: Mutex<Option<mpsc::Receiver<HandOver>>>,
+    pub(crate) ordered: Mutex<Option<mpsc::Receiver<HandoverRequest>>>,
     /// Set later, because the packet threads start after the peer connections.
-    pub(crate) entrance: OnceLock<Entrance>,
+    pub(crate) entrance: OnceLock<TlsPacketSink>,
 }
 
-impl Heard {
-    pub fn new(agreements: Agreements) -> Self {
+impl SharedPeerState {
+    pub fn new(agreements: ConfigConsistency) -> Self {
         let (hand_overs, ordered) = mpsc::channel(HAND_OVERS_MAX);
-        let (topics, frozen) = (Listeners::default(), Arc::<Notes>::default());
+        let (topics, frozen) = (Listeners::default(), Arc::<FreezeReports>::default());
         let (agreements, fitness) = (Arc::new(agreements), Arc::<Fitness>::default());
         topics.listen(Topic::Settings, agreements.clone());
         topics.listen(Topic::Fitness, fitness.clone());
@@ -95,13 +95,13 @@ impl Heard {
             agreements,
             fitness,
             counters,
-            leader_orders: LeaderOrders::default(),
-            remote_orders: RemoteOrders::default(),
-            inquiries: Inquiries::default(),
-            probe_ways: ProbeWays::default(),
-            stand_ins: StandIns::default(),
-            hosts: Hosts::default(),
-            knocks: Knocks::default(),
+            leader_orders: LeaderCommands::default(),
+            remote_orders: RemoteCommandQueue::default(),
+            inquiries: DiagnosticQueries::default(),
+            probe_ways: HeartbeatTransports::default(),
+            stand_ins: FailoverCandidates::default(),
+            hosts: MemberHostNetworks::default(),
+            knocks: JoinRequests::default(),
             trunks: Default::default(),
             topics,
             frozen,
@@ -114,7 +114,7 @@ impl Heard {
 
     /// Records that a member has connected. Its stopping flag survives reconnects of the same process, and is
     /// cleared for a new process.
-    pub(crate) fn came_up(&self, node: NodeId, boot: u64) {
+    pub(crate) fn handle_connected(&self, node: NodeId, boot: u64) {
         let mut boots = self.boots.lock().expect("nothing panics with the map locked");
         if boots.insert(node, boot) != Some(boot) {
             self.set_stopping(node, false);
@@ -123,7 +123,7 @@ impl Heard {
     }
 
     /// Returns the boot ID of the member's most recently connected process.
-    pub(crate) fn boot(&self, node: NodeId) -> Option<u64> {
+    pub(crate) fn boot_id(&self, node: NodeId) -> Option<u64> {
         let boots = self.boots.lock().expect("nothing panics with the map locked");
         boots.get(&node).copied()
     }
@@ -143,23 +143,23 @@ impl Heard {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::members::config_consistency::Agreement;
+    use crate::members::config_consistency::ConfigDigests;
 
     #[test]
-    fn who_is_being_stopped_stays_so_until_another_process_of_it_comes() {
-        let own = Agreement::decode(&[&[1_u8][..], &[0; 48]].concat()).expect("three digests");
-        let heard = Heard::new(Agreements::new(own, (1, 1)));
+    fn stopping_flag_survives_reconnects_but_not_a_restart() {
+        let own = ConfigDigests::decode(&[&[1_u8][..], &[0; 48]].concat()).expect("three digests");
+        let heard = SharedPeerState::new(ConfigConsistency::new(own, (1, 1)));
         let is_stopping = |node| heard.stopping.load().contains(&node);
-        heard.came_up(NodeId::new(2), 70);
-        heard.came_up(NodeId::new(3), 80);
+        heard.handle_connected(NodeId::new(2), 70);
+        heard.handle_connected(NodeId::new(3), 80);
         heard.set_stopping(NodeId::new(2), true);
-        heard.came_up(NodeId::new(2), 70);
-        heard.came_up(NodeId::new(3), 81);
+        heard.handle_connected(NodeId::new(2), 70);
+        heard.handle_connected(NodeId::new(3), 81);
         assert!(is_stopping(NodeId::new(2)), "its stream alone is another one");
-        heard.came_up(NodeId::new(2), 71);
+        heard.handle_connected(NodeId::new(2), 71);
         assert!(!is_stopping(NodeId::new(2)));
         heard.set_stopping(NodeId::new(4), true);
-        heard.came_up(NodeId::new(4), 90);
+        heard.handle_connected(NodeId::new(4), 90);
         assert!(!is_stopping(NodeId::new(4)), "nobody knows which process said so");
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use holdfast_cluster::liveness::Health;
 
-use self::hold_down::Comeback;
+use self::hold_down::FailbackState;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How often to check whether all groups have an owner. It is short, so that a new cluster is balanced before
@@ -58,7 +58,7 @@ enum State {
     /// Asks until no group moves or the node is drained, and continues with `Monitoring`.
     Founding,
     /// Asks whenever the node has recovered from a sickness that cost it its groups. Never ends.
-    Monitoring(Comeback),
+    Monitoring(FailbackState),
     /// Asks until the first success. `deadline` is `None` once an automatic member has missed it.
     Rejoining {
         among: ShareAmong,
@@ -69,12 +69,13 @@ enum State {
 }
 
 impl Reclaim {
-    /// Runs for the life of a process. The leader of a new cluster distributes the groups over the nodes that run at that
-    /// moment, and unevenly if the table has not reached its newest version yet, so a founder first asks for its share.
+    /// Runs for the life of a process. The leader of a new cluster distributes the groups over the nodes that
+    /// run at that moment, and unevenly if the table has not reached its newest version yet, so a founder
+    /// first asks for its share.
     pub fn monitor(now: Duration, is_founder: bool) -> Self {
         let (state, poll_at) = match is_founder {
             true => (State::AwaitingOwners, now),
-            false => (State::Monitoring(Comeback::default()), now + POLL_INTERVAL),
+            false => (State::Monitoring(FailbackState::default()), now + POLL_INTERVAL),
         };
         Self { state, poll_at }
     }

@@ -21,13 +21,13 @@ pub fn tunnel_of(packet: &Inbound) -> Option<TunnelId> {
 
 /// Encodes an operator's command to end a session or a whole tunnel: the tunnel ID and the session ID, two
 /// octets each. Session ID 0 means the whole tunnel.
-pub fn disconnect_order(tunnel: TunnelId, session: Option<SessionId>) -> Vec<u8> {
+pub fn encode_disconnect(tunnel: TunnelId, session: Option<SessionId>) -> Vec<u8> {
     let session = session.map_or(0, SessionId::get);
     [tunnel.get().to_be_bytes(), session.to_be_bytes()].concat()
 }
 
 /// Decodes a disconnect command. Returns `None` if it is malformed.
-pub fn disconnect_from(order: &[u8]) -> Option<Inbound> {
+pub fn decode_disconnect(order: &[u8]) -> Option<Inbound> {
     let [a, b, c, d] = *order else { return None };
     Some(Inbound::Disconnect {
         tunnel: TunnelId::new(u16::from_be_bytes([a, b]))?,

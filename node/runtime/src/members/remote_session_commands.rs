@@ -15,14 +15,14 @@ use tokio::sync::mpsc;
 
 /// Maximum queued commands from other nodes. Further commands are dropped and counted, and their senders
 /// repeat them.
-const ORDERS_MAX: usize = 256;
+const COMMANDS_MAX: usize = 256;
 
 const TAG: u8 = 0xd2;
 
 /// A command to a session's owner to change, end or check the session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct RemoteOrder {
+pub struct RemoteCommand {
     tunnel: u16,
     session: u16,
     /// Identifies the session, because its tunnel and session IDs may have been reused.
@@ -40,21 +40,21 @@ pub struct RemoteOrder {
 
 /// Reports that a subscriber has answered an echo check. Releases that do not support the message ignore it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct StillThere(pub SessionIds);
+pub struct EchoAnswered(pub SessionIds);
 
 /// The message's type octet, which the tunnel ID and the session ID follow.
-const STILL_THERE: u8 = 0xd3;
+const ECHO_ANSWERED_TAG: u8 = 0xd3;
 
-impl StillThere {
+impl EchoAnswered {
     pub fn encode(self) -> Vec<u8> {
         let (tunnel, session) = self.0;
         let ([a, b], [c, d]) = (tunnel.get().to_be_bytes(), session.get().to_be_bytes());
-        vec![STILL_THERE, a, b, c, d]
+        vec![ECHO_ANSWERED_TAG, a, b, c, d]
     }
 
     /// Decodes the message. Returns `None` for other messages.
     pub fn decode(octets: &[u8]) -> Option<Self> {
-        let [STILL_THERE, a, b, c, d] = *octets else {
+        let [ECHO_ANSWERED_TAG, a, b, c, d] = *octets else {
             return None;
         };
         let tunnel = TunnelId::new(u16::from_be_bytes([a, b]))?;
@@ -62,7 +62,7 @@ impl StillThere {
     }
 }
 
-impl RemoteOrder {
+impl RemoteCommand {
     /// Creates a command that changes or ends the session with this row.
     pub fn new((tunnel, session): SessionIds, row: &SessionRow, change: Change, end: bool) -> Self {
         Self {
@@ -123,7 +123,7 @@ impl RemoteOrder {
     }
 }
 
-/// The result of a [`RemoteOrder`].
+/// The result of a [`RemoteCommand`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// The session table shows the command's effect.
@@ -136,14 +136,14 @@ pub enum Outcome {
 
 /// The queue of commands from other nodes.
 #[derive(Debug)]
-pub struct RemoteOrders {
-    sender: mpsc::Sender<RemoteOrder>,
-    inbox: Mutex<Option<mpsc::Receiver<RemoteOrder>>>,
+pub struct RemoteCommandQueue {
+    sender: mpsc::Sender<RemoteCommand>,
+    inbox: Mutex<Option<mpsc::Receiver<RemoteCommand>>>,
 }
 
-impl Default for RemoteOrders {
+impl Default for RemoteCommandQueue {
     fn default() -> Self {
-        let (sender, inbox) = mpsc::channel(ORDERS_MAX);
+        let (sender, inbox) = mpsc::channel(COMMANDS_MAX);
         Self {
             sender,
             inbox: Mutex::new(Some(inbox)),
@@ -151,14 +151,14 @@ impl Default for RemoteOrders {
     }
 }
 
-impl RemoteOrders {
+impl RemoteCommandQueue {
     /// Queues a command. Returns `false` if it was dropped because the queue is full.
-    pub fn take(&self, act: RemoteOrder) -> bool {
+    pub fn take(&self, act: RemoteCommand) -> bool {
         self.sender.try_send(act).is_ok()
     }
 
     /// Takes the queue's receiver. Later calls return `None`.
-    pub fn inbox(&self) -> Option<mpsc::Receiver<RemoteOrder>> {
+    pub fn inbox(&self) -> Option<mpsc::Receiver<RemoteCommand>> {
         self.inbox.lock().expect("held for a take").take()
     }
 }
@@ -175,7 +175,7 @@ mod tests {
         (tunnel, SessionId::new(5).expect("not zero"))
     }
 
-    fn open(session_timeout: u32) -> SessionRow {
+    fn open_row(session_timeout: u32) -> SessionRow {
         let ncp = NcpRow {
             open: true,
             ..NcpRow::default()
@@ -200,38 +200,44 @@ mod tests {
     }
 
     #[test]
-    fn an_act_comes_as_it_went_and_is_no_other_order() {
+    fn commands_round_trip_and_match_no_other_message_type() {
         for act in [
-            RemoteOrder::new(ids(), &open(0), change(60), false),
-            RemoteOrder::new(ids(), &open(0), Change::default(), true),
-            RemoteOrder::probe(ids(), &open(0)),
+            RemoteCommand::new(ids(), &open_row(0), change(60), false),
+            RemoteCommand::new(ids(), &open_row(0), Change::default(), true),
+            RemoteCommand::probe(ids(), &open_row(0)),
         ] {
             let octets = act.encode();
             assert!(octets.len() > 4);
-            assert_eq!(crate::members::leader_commands::Message::decode(&octets), None);
-            assert_eq!(crate::members::handover::Notice::decode(&octets), None);
-            assert_eq!(RemoteOrder::decode(&octets), Some(act));
+            assert_eq!(
+                crate::members::leader_commands::LeaderMessage::decode(&octets),
+                None
+            );
+            assert_eq!(crate::members::handover::HandoverMessage::decode(&octets), None);
+            assert_eq!(RemoteCommand::decode(&octets), Some(act));
         }
-        let there = StillThere(ids()).encode();
-        assert_eq!(StillThere::decode(&there), Some(StillThere(ids())));
-        assert_eq!(RemoteOrder::decode(&there), None);
-        assert_eq!(crate::members::leader_commands::Message::decode(&there), None);
-        assert_eq!(crate::members::handover::Notice::decode(&there), None);
-        assert_eq!(RemoteOrder::decode(&[]), None);
-        assert_eq!(RemoteOrder::decode(&[1, 2, 0, 0]), None, "the end of a session");
+        let there = EchoAnswered(ids()).encode();
+        assert_eq!(EchoAnswered::decode(&there), Some(EchoAnswered(ids())));
+        assert_eq!(RemoteCommand::decode(&there), None);
+        assert_eq!(
+            crate::members::leader_commands::LeaderMessage::decode(&there),
+            None
+        );
+        assert_eq!(crate::members::handover::HandoverMessage::decode(&there), None);
+        assert_eq!(RemoteCommand::decode(&[]), None);
+        assert_eq!(RemoteCommand::decode(&[1, 2, 0, 0]), None, "the end of a session");
         // A command from a newer release must not be executed partially.
         let newer =
             b"\xd2{\"tunnel\":258,\"session\":5,\"acct_session_id\":\"a\",\"end\":true,\"quietly\":true}";
-        assert_eq!(RemoteOrder::decode(newer), None);
+        assert_eq!(RemoteCommand::decode(newer), None);
     }
 
     #[test]
     fn a_change_is_done_when_the_open_row_has_it() {
-        let act = RemoteOrder::new(ids(), &open(0), change(60), false);
-        assert_eq!(act.outcome(Some(&open(0))), None);
-        assert_eq!(act.outcome(Some(&open(60))), Some(Outcome::Done));
+        let act = RemoteCommand::new(ids(), &open_row(0), change(60), false);
+        assert_eq!(act.outcome(Some(&open_row(0))), None);
+        assert_eq!(act.outcome(Some(&open_row(60))), Some(Outcome::Done));
         assert_eq!(act.outcome(None), Some(Outcome::Gone));
-        let mut closed = open(60);
+        let mut closed = open_row(60);
         closed.ppp.as_mut().expect("set").ncps.clear();
         assert_eq!(
             act.outcome(Some(&closed)),
@@ -241,22 +247,22 @@ mod tests {
     }
 
     #[test]
-    fn an_end_is_done_when_the_row_says_that_the_session_ends_or_is_gone() {
-        let act = RemoteOrder::new(ids(), &open(0), Change::default(), true);
-        assert_eq!(act.outcome(Some(&open(0))), None);
+    fn disconnect_is_done_when_the_row_is_terminating_or_removed() {
+        let act = RemoteCommand::new(ids(), &open_row(0), Change::default(), true);
+        assert_eq!(act.outcome(Some(&open_row(0))), None);
         assert_eq!(act.outcome(None), Some(Outcome::Done));
-        let mut left = open(0);
-        terminating::leave_open(&mut left, None);
+        let mut left = open_row(0);
+        terminating::mark_not_open(&mut left, None);
         assert_eq!(act.outcome(Some(&left)), None, "PPP begins anew");
-        terminating::leave_open(&mut left, Some(Cause::Administrative));
+        terminating::mark_not_open(&mut left, Some(Cause::Administrative));
         assert_eq!(act.outcome(Some(&left)), Some(Outcome::Done));
     }
 
     #[test]
-    fn no_more_wait_than_there_is_room_for() {
-        let acts = RemoteOrders::default();
-        let act = RemoteOrder::new(ids(), &open(0), Change::default(), true);
-        assert!((0..ORDERS_MAX).all(|_| acts.take(act.clone())));
+    fn command_queue_is_bounded() {
+        let acts = RemoteCommandQueue::default();
+        let act = RemoteCommand::new(ids(), &open_row(0), Change::default(), true);
+        assert!((0..COMMANDS_MAX).all(|_| acts.take(act.clone())));
         assert!(!acts.take(act));
     }
 }

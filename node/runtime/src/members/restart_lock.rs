@@ -5,8 +5,8 @@
 //! time to announce that it is stopping.
 //!
 //! A member that resets its links to attach the XDP program takes the same lock. Its process stays the same,
-//! so it renews the lock for as long as it needs it. The lock expires [`UNUSED`] after the last renewal, or
-//! [`RESTART`] after it if the member's link has not recovered.
+//! so it renews the lock for as long as it needs it. The lock expires [`UNUSED_LOCK_TIMEOUT`] after the last
+//! renewal, or [`RESTART_TIMEOUT`] after it if the member's link has not recovered.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,12 +14,12 @@ use std::time::Duration;
 use holdfast_cluster::NodeId;
 
 /// How long a new leader waits before it grants the lock.
-const SETTLE: Duration = Duration::from_secs(2);
+const NEW_LEADER_DELAY: Duration = Duration::from_secs(2);
 /// How long to wait for a stopped member to return. After that, for example during a repair, it is treated
 /// like any missing member.
-const RESTART: Duration = Duration::from_secs(180);
+const RESTART_TIMEOUT: Duration = Duration::from_secs(180);
 /// The lock expires if its holder has not begun to stop within this time.
-const UNUSED: Duration = Duration::from_secs(15);
+const UNUSED_LOCK_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A member with a vote, as the leader sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub struct Voter {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Given {
+struct LockHolder {
     node: NodeId,
     boot: Option<u64>,
     at: Duration,
@@ -42,15 +42,15 @@ struct Given {
 
 /// The leader's state of the cluster-wide restart lock.
 #[derive(Debug, Default)]
-pub struct Turns {
+pub struct RestartLock {
     /// The Raft term, and when it was first seen here.
     term: Option<(u64, Duration)>,
-    given: Option<Given>,
+    given: Option<LockHolder>,
     /// The members that are stopping or have not returned yet, and when each was first seen stopping.
     stopped: BTreeMap<NodeId, Duration>,
 }
 
-impl Turns {
+impl RestartLock {
     /// Grants the lock to `node`, or returns the reason why it must wait.
     pub fn handle_wish(
         &mut self,
@@ -64,20 +64,20 @@ impl Turns {
             .filter(|(known, _)| *known == term)
             .map_or(now, |(_, since)| since);
         self.term = Some((term, since));
-        if now < since + SETTLE {
+        if now < since + NEW_LEADER_DELAY {
             return Err(
                 "the cluster has a new leader, which waits two seconds before it allows a restart".into(),
             );
         }
-        self.look_who_stops(voters, now);
-        self.take_back(voters, now);
+        self.update_stopped_members(voters, now);
+        self.release_if_done(voters, now);
         if let Some(given) = self.given.filter(|given| given.node != node) {
             return Err(format!(
                 "node {} is being restarted or is resetting its links; if it does not come back, check its log",
                 given.node
             ));
         }
-        let restarts = |(_, since): &(&NodeId, &Duration)| now < **since + RESTART;
+        let restarts = |(_, since): &(&NodeId, &Duration)| now < **since + RESTART_TIMEOUT;
         if let Some((other, _)) = self
             .stopped
             .iter()
@@ -88,16 +88,16 @@ impl Turns {
                 "node {other} is being stopped, or was stopped and has not come back yet"
             ));
         }
-        can_go(node, voters)?;
+        check_can_restart(node, voters)?;
         let boot = voters
             .iter()
             .find(|voter| voter.node == node)
             .and_then(|voter| voter.boot);
-        self.given = Some(Given { node, boot, at: now });
+        self.given = Some(LockHolder { node, boot, at: now });
         Ok(())
     }
 
-    fn look_who_stops(&mut self, voters: &[Voter], now: Duration) {
+    fn update_stopped_members(&mut self, voters: &[Voter], now: Duration) {
         let stopping = || voters.iter().filter(|voter| voter.is_stopping);
         self.stopped
             .retain(|node, _| stopping().any(|voter| voter.node == *node));
@@ -107,7 +107,7 @@ impl Turns {
     }
 
     /// Releases the lock if its holder has returned or has not used it in time.
-    fn take_back(&mut self, voters: &[Voter], now: Duration) {
+    fn release_if_done(&mut self, voters: &[Voter], now: Duration) {
         self.given.take_if(|given| {
             // Do not wait for a holder that has been removed from the cluster.
             voters
@@ -116,8 +116,8 @@ impl Turns {
                 .is_none_or(|voter| {
                     let is_well = !voter.is_stopping && voter.lacks.is_none();
                     let was_not_restarted = !voter.is_stopping && voter.boot == given.boot;
-                    is_well && (voter.boot != given.boot || now >= given.at + UNUSED)
-                        || was_not_restarted && now >= given.at + RESTART
+                    is_well && (voter.boot != given.boot || now >= given.at + UNUSED_LOCK_TIMEOUT)
+                        || was_not_restarted && now >= given.at + RESTART_TIMEOUT
                 })
         });
     }
@@ -125,7 +125,7 @@ impl Turns {
 
 /// Checks that the cluster can operate without `node`: the other healthy voters must form a quorum and
 /// include a serving node.
-fn can_go(node: NodeId, voters: &[Voter]) -> Result<(), String> {
+fn check_can_restart(node: NodeId, voters: &[Voter]) -> Result<(), String> {
     let Some(own) = voters.iter().find(|voter| voter.node == node) else {
         // A node that is not a voter serves no subscribers.
         return Ok(());
@@ -154,7 +154,7 @@ fn can_go(node: NodeId, voters: &[Voter]) -> Result<(), String> {
 mod tests {
     use super::*;
 
-    const LONG: Duration = Duration::from_secs(1000);
+    const START: Duration = Duration::from_secs(1000);
 
     fn id(number: u64) -> NodeId {
         NodeId::new(number)
@@ -172,25 +172,27 @@ mod tests {
     }
 
     /// Returns the lock of a leader that was elected long ago.
-    fn turns() -> Turns {
-        Turns {
+    fn settled_lock() -> RestartLock {
+        RestartLock {
             term: Some((7, Duration::ZERO)),
-            ..Turns::default()
+            ..RestartLock::default()
         }
     }
 
     #[test]
-    fn one_after_the_other() {
-        let (mut turns, mut voters) = (turns(), voters(3));
-        assert_eq!(turns.handle_wish(id(1), 7, &voters, LONG), Ok(()));
-        assert_eq!(turns.handle_wish(id(1), 7, &voters, LONG), Ok(()), "asked twice");
+    fn members_restart_one_at_a_time() {
+        let (mut turns, mut voters) = (settled_lock(), voters(3));
+        assert_eq!(turns.handle_wish(id(1), 7, &voters, START), Ok(()));
+        assert_eq!(turns.handle_wish(id(1), 7, &voters, START), Ok(()), "asked twice");
         let refusal = turns
-            .handle_wish(id(2), 7, &voters, LONG)
+            .handle_wish(id(2), 7, &voters, START)
             .expect_err("node 1 goes");
         assert!(refusal.contains("node 1 is being restarted"), "{refusal}");
         voters[0].lacks = Some("does not answer");
         assert!(
-            turns.handle_wish(id(2), 7, &voters, LONG + UNUSED).is_err(),
+            turns
+                .handle_wish(id(2), 7, &voters, START + UNUSED_LOCK_TIMEOUT)
+                .is_err(),
             "it is away"
         );
         voters[0] = Voter {
@@ -199,70 +201,98 @@ mod tests {
             ..voters[0].clone()
         };
         assert_eq!(
-            turns.handle_wish(id(2), 7, &voters, LONG + UNUSED),
+            turns.handle_wish(id(2), 7, &voters, START + UNUSED_LOCK_TIMEOUT),
             Ok(()),
             "it is back"
         );
     }
 
     #[test]
-    fn who_does_not_use_its_turn_loses_it() {
-        let (mut turns, voters) = (turns(), voters(3));
-        assert_eq!(turns.handle_wish(id(1), 7, &voters, LONG), Ok(()));
-        assert!(turns.handle_wish(id(2), 7, &voters, LONG + UNUSED / 2).is_err());
-        assert_eq!(turns.handle_wish(id(2), 7, &voters, LONG + UNUSED), Ok(()));
+    fn unused_lock_expires() {
+        let (mut turns, voters) = (settled_lock(), voters(3));
+        assert_eq!(turns.handle_wish(id(1), 7, &voters, START), Ok(()));
+        assert!(
+            turns
+                .handle_wish(id(2), 7, &voters, START + UNUSED_LOCK_TIMEOUT / 2)
+                .is_err()
+        );
+        assert_eq!(
+            turns.handle_wish(id(2), 7, &voters, START + UNUSED_LOCK_TIMEOUT),
+            Ok(())
+        );
     }
 
     #[test]
-    fn a_member_that_renews_its_turn_keeps_it() {
-        let (mut turns, voters) = (turns(), voters(3));
-        assert_eq!(turns.handle_wish(id(1), 7, &voters, LONG), Ok(()));
-        assert_eq!(turns.handle_wish(id(1), 7, &voters, LONG + UNUSED / 2), Ok(()));
-        assert!(turns.handle_wish(id(2), 7, &voters, LONG + UNUSED).is_err());
+    fn renewed_lock_does_not_expire() {
+        let (mut turns, voters) = (settled_lock(), voters(3));
+        assert_eq!(turns.handle_wish(id(1), 7, &voters, START), Ok(()));
+        assert_eq!(
+            turns.handle_wish(id(1), 7, &voters, START + UNUSED_LOCK_TIMEOUT / 2),
+            Ok(())
+        );
+        assert!(
+            turns
+                .handle_wish(id(2), 7, &voters, START + UNUSED_LOCK_TIMEOUT)
+                .is_err()
+        );
     }
 
     #[test]
-    fn a_link_that_stays_down_frees_the_turn_but_a_failed_restart_does_not() {
+    fn lock_expires_if_a_link_stays_down_but_not_if_a_restart_fails() {
         for (is_stopping, is_free) in [(false, true), (true, false)] {
-            let (mut turns, mut voters) = (turns(), voters(5));
-            assert_eq!(turns.handle_wish(id(1), 7, &voters, LONG), Ok(()));
+            let (mut turns, mut voters) = (settled_lock(), voters(5));
+            assert_eq!(turns.handle_wish(id(1), 7, &voters, START), Ok(()));
             voters[0].lacks = Some("does not answer");
             voters[0].is_stopping = is_stopping;
-            assert!(turns.handle_wish(id(2), 7, &voters, LONG + UNUSED).is_err());
-            let later = turns.handle_wish(id(2), 7, &voters, LONG + 2 * RESTART);
+            assert!(
+                turns
+                    .handle_wish(id(2), 7, &voters, START + UNUSED_LOCK_TIMEOUT)
+                    .is_err()
+            );
+            let later = turns.handle_wish(id(2), 7, &voters, START + 2 * RESTART_TIMEOUT);
             assert_eq!(later.is_ok(), is_free);
         }
     }
 
     #[test]
-    fn a_new_leader_first_looks_who_stops() {
-        let (mut turns, mut voters) = (turns(), voters(3));
-        assert!(turns.handle_wish(id(2), 8, &voters, LONG).is_err());
-        assert!(turns.handle_wish(id(2), 8, &voters, LONG + SETTLE / 2).is_err());
+    fn new_leader_waits_for_stop_announcements_before_granting_the_lock() {
+        let (mut turns, mut voters) = (settled_lock(), voters(3));
+        assert!(turns.handle_wish(id(2), 8, &voters, START).is_err());
+        assert!(
+            turns
+                .handle_wish(id(2), 8, &voters, START + NEW_LEADER_DELAY / 2)
+                .is_err()
+        );
         voters[0].is_stopping = true;
         let refusal = turns
-            .handle_wish(id(2), 8, &voters, LONG + SETTLE)
+            .handle_wish(id(2), 8, &voters, START + NEW_LEADER_DELAY)
             .expect_err("node 1 goes");
         assert!(refusal.contains("node 1 is being stopped"), "{refusal}");
         voters[0].is_stopping = false;
-        assert_eq!(turns.handle_wish(id(2), 8, &voters, LONG + SETTLE), Ok(()));
+        assert_eq!(
+            turns.handle_wish(id(2), 8, &voters, START + NEW_LEADER_DELAY),
+            Ok(())
+        );
     }
 
     #[test]
-    fn who_is_away_for_repair_holds_up_nobody_whom_the_others_can_spare() {
-        let (mut turns, mut voters) = (turns(), voters(5));
+    fn stopped_member_blocks_restarts_only_until_the_timeout() {
+        let (mut turns, mut voters) = (settled_lock(), voters(5));
         voters[4].is_stopping = true;
         voters[4].lacks = Some("does not answer");
         assert!(
-            turns.handle_wish(id(1), 7, &voters, LONG).is_err(),
+            turns.handle_wish(id(1), 7, &voters, START).is_err(),
             "it may be back soon"
         );
-        assert_eq!(turns.handle_wish(id(1), 7, &voters, LONG + RESTART), Ok(()));
+        assert_eq!(
+            turns.handle_wish(id(1), 7, &voters, START + RESTART_TIMEOUT),
+            Ok(())
+        );
     }
 
     #[test]
-    fn nobody_goes_whom_the_others_need() {
-        let goes = |voters: &[Voter], node| turns().handle_wish(id(node), 7, voters, LONG);
+    fn restart_is_refused_if_the_cluster_needs_the_node() {
+        let goes = |voters: &[Voter], node| settled_lock().handle_wish(id(node), 7, voters, START);
         let mut three = voters(3);
         three[2].lacks = Some("does not answer");
         assert_eq!(

@@ -5,28 +5,37 @@ use holdfast_cluster::NodeId;
 use holdfast_management::support::{TraceEvent, Tracer};
 use prost::Message;
 
-const TRACE: u8 = 0xd9;
-const TRACED: u8 = 0xda;
-const PACKETS: u8 = 0xdb;
+const TRACE_REQUEST_TAG: u8 = 0xd9;
+const TRACE_EVENT_TAG: u8 = 0xda;
+const TRACE_PACKETS_TAG: u8 = 0xdb;
 
 /// Encodes a request to trace the subscribers that match `who`.
 pub fn encode_trace(number: u64, who: &str) -> Vec<u8> {
-    [&[TRACE], &number.to_be_bytes()[..], who.as_bytes()].concat()
+    [&[TRACE_REQUEST_TAG], &number.to_be_bytes()[..], who.as_bytes()].concat()
 }
 
 /// Encodes a request to include packets in the trace `number`. Older releases ignore it.
 pub fn encode_packets(number: u64) -> Vec<u8> {
-    [&[PACKETS], &number.to_be_bytes()[..]].concat()
+    [&[TRACE_PACKETS_TAG], &number.to_be_bytes()[..]].concat()
 }
 
 /// Encodes one event of the trace `number`.
-pub fn encode_line(number: u64, line: &TraceEvent) -> Vec<u8> {
-    [&[TRACED], &number.to_be_bytes()[..], &line.encode_to_vec()].concat()
+pub fn encode_event(number: u64, line: &TraceEvent) -> Vec<u8> {
+    [
+        &[TRACE_EVENT_TAG],
+        &number.to_be_bytes()[..],
+        &line.encode_to_vec(),
+    ]
+    .concat()
 }
 
 /// Handles a trace request or event. Returns `false` for other messages.
-pub fn take(tracer: &Tracer, from: NodeId, octets: &[u8]) -> bool {
-    let [kind @ (TRACE | TRACED | PACKETS), rest @ ..] = octets else {
+pub fn handle_message(tracer: &Tracer, from: NodeId, octets: &[u8]) -> bool {
+    let [
+        kind @ (TRACE_REQUEST_TAG | TRACE_EVENT_TAG | TRACE_PACKETS_TAG),
+        rest @ ..,
+    ] = octets
+    else {
         return false;
     };
     let Some((number, body)) = rest.split_first_chunk::<8>() else {
@@ -34,12 +43,12 @@ pub fn take(tracer: &Tracer, from: NodeId, octets: &[u8]) -> bool {
     };
     let number = u64::from_be_bytes(*number);
     match *kind {
-        TRACE => {
+        TRACE_REQUEST_TAG => {
             let who = std::str::from_utf8(body).ok().and_then(|who| who.parse().ok());
             who.into_iter()
                 .for_each(|who| tracer.begin_for(from, number, who));
         }
-        PACKETS => tracer.add_packets(number),
+        TRACE_PACKETS_TAG => tracer.add_packets(number),
         _ => TraceEvent::decode(body)
             .into_iter()
             .for_each(|line| tracer.deliver(number, line)),

@@ -36,10 +36,10 @@ const REPORT_BYTES: usize = 16 * 1024;
 
 /// The trunk faults and MAC addresses that the other members have reported.
 #[derive(Debug, Default)]
-pub struct TrunkReports(Mutex<Heard>);
+pub struct TrunkReports(Mutex<ReceivedReports>);
 
 #[derive(Debug, Default)]
-struct Heard {
+struct ReceivedReports {
     faults: BTreeMap<NodeId, TrunkFaults>,
     /// The MAC addresses behind each pseudowire, until `take_hosts` removes them.
     hosts: BTreeMap<String, Vec<Mac>>,
@@ -109,7 +109,7 @@ impl TrunkReports {
         std::mem::take(&mut self.lock().hosts)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Heard> {
+    fn lock(&self) -> MutexGuard<'_, ReceivedReports> {
         self.0.lock().expect("nothing panics with the reports locked")
     }
 }
@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn long_reports_are_cut_and_arrive_whole() {
+    fn long_reports_are_split_without_loss() {
         let faults = TrunkFaults([("eth3".into(), [(7, "is used by eth3.7".to_owned())].into())].into());
         let hosts: Vec<_> = (0..5)
             .map(|wire| (format!("wire-{wire}"), vec![[2, 0, 0, 0, 0, wire]; 2_000]))

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use holdfast_cluster::records::{Reason, Why};
-use holdfast_lns::rows::ethernet::Circuit;
+use holdfast_lns::rows::ethernet::CircuitSettings;
 use holdfast_lns::session::Progress;
 use holdfast_lns::session_change::Change;
 use holdfast_lns::terminate_cause;
-use holdfast_lns::tunnel::{Bring, RefusedSession};
+use holdfast_lns::tunnel::{OutboundCall, RefusedSession};
 use holdfast_ppp::AuthRequest;
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::stop_result;
@@ -15,11 +15,11 @@ use holdfast_protocol::message::Sccrq;
 use holdfast_protocol::{SessionId, SessionIds};
 use tokio::sync::oneshot;
 
-use crate::radius_sockets::Answer;
+use crate::radius_sockets::RadiusOutcome;
 
 /// A command for a tunnel.
 #[derive(Debug)]
-pub enum TunnelOrder {
+pub enum TunnelCommand {
     /// Close the tunnel with a StopCCN. The fields are the result code and the Acct-Terminate-Cause.
     Close(ResultCode, u32),
     /// Close a site-to-site tunnel that is no longer needed.
@@ -41,7 +41,7 @@ pub enum TunnelOrder {
     /// Clear a session whose changes the table keeps rejecting. The second field is the user name for the log.
     ClearRefused(SessionId, Vec<u8>),
     /// Place the outbound call of a switched session.
-    Bring(Box<Bring>),
+    Bring(Box<OutboundCall>),
     /// Cancel the outbound call for this switched session, unless the call has been answered.
     GiveUpBrought(SessionIds),
     /// Clear this outbound call because its switched session has ended. The second field is the reason, if known.
@@ -49,9 +49,9 @@ pub enum TunnelOrder {
     /// The peer is opening a tunnel to this node at the same time, and this tunnel has not won the tie break.
     Cross(Box<Sccrq>),
     /// Request this Ethernet pseudowire from the peer, or open it if it is static.
-    OpenCircuit(Box<Circuit>),
+    OpenCircuit(Box<CircuitSettings>),
     /// Apply these settings to an open Ethernet pseudowire.
-    UpdateCircuit(SessionId, Box<Circuit>),
+    UpdateCircuit(SessionId, Box<CircuitSettings>),
     /// Clear an Ethernet pseudowire for this reason, with a detail.
     ClearCircuit(SessionId, Why, &'static str),
     /// Reserve the block of an Ethernet pseudowire's sequence numbers that begins here.
@@ -66,7 +66,7 @@ pub enum TunnelOrder {
     InjectPanic,
 }
 
-impl TunnelOrder {
+impl TunnelCommand {
     /// Returns the command with which an operator closes a tunnel.
     pub fn administrative_end() -> Self {
         Self::Close(
@@ -78,11 +78,11 @@ impl TunnelOrder {
 
 /// A command or a notification for a session.
 #[derive(Debug)]
-pub enum SessionOrder {
+pub enum SessionCommand {
     /// The table has accepted the row with this serial number.
     Accepted(u32),
     /// The RADIUS answer to the subscriber's Access-Request.
-    Judged(Box<Answered>),
+    Judged(Box<AccessResult>),
     /// The table has rejected a change of this session. The session continues from its row, and the tunnel's other
     /// sessions are not affected.
     Refused(Box<RefusedSession>),
@@ -102,7 +102,7 @@ pub enum SessionOrder {
     /// End the session unless its subscriber answers an LCP echo. The subscriber seems to be redialling.
     Probe,
     /// The outcome of a switched session's outbound call.
-    Onwards(Box<Onwards>),
+    Onwards(Box<OutboundCallResult>),
     /// End the session for this reason: LCP Terminate-Request, then CDN.
     Close(Why),
     /// Report how far the call's setup has progressed.
@@ -113,14 +113,14 @@ pub enum SessionOrder {
 
 /// The outcome of a switched session's outbound call.
 #[derive(Debug)]
-pub struct Onwards {
+pub struct OutboundCallResult {
     /// The number that the session gave to this attempt.
     pub attempt: u32,
     /// The connected call, or why the call has failed or ended.
     pub outcome: Result<SessionIds, Arc<Reason>>,
 }
 
-impl SessionOrder {
+impl SessionCommand {
     /// Returns the command with which an operator ends a session.
     pub fn administrative_end() -> Self {
         Self::Close(Why::Operator)
@@ -129,11 +129,11 @@ impl SessionOrder {
 
 /// The result of an Access-Request.
 #[derive(Debug)]
-pub struct Answered {
+pub struct AccessResult {
     /// Identifies the login attempt that sent the request.
     pub question: u64,
     /// The subscriber's credentials.
     pub request: Box<AuthRequest>,
     /// The server's reply, or why there is none.
-    pub answer: Answer,
+    pub answer: RadiusOutcome,
 }

@@ -7,7 +7,7 @@ use holdfast_cluster::{Life, Refusal};
 use holdfast_protocol::{Group, SessionId, TunnelId};
 use tokio::sync::mpsc;
 
-use super::{Image, SessionOrder, TunnelOrder};
+use super::{SessionCommand, TunnelCommand, TunnelSnapshot};
 
 /// An input for a shard. The queue has no length limit, because each result answers a proposal, and the
 /// number of proposals in flight is bounded.
@@ -35,15 +35,15 @@ pub enum ShardInput {
     Birth {
         tunnel: TunnelId,
         /// The tunnel's rows; `None` if the proposal was rejected or the tunnel is gone.
-        image: Option<Box<Image>>,
+        image: Option<Box<TunnelSnapshot>>,
         /// Why the table rejected the proposal, if it did.
         refusal: Option<Refusal>,
     },
     /// Restore a tunnel under a new generation, because an earlier actor may have proposed changes under the
     /// current one.
     Reclaim { tunnel: TunnelId },
-    /// A group has a new owner, or a snapshot has replaced the table, so the group's actors on this node must stop. If this
-    /// node owns the group, a [`Self::Birth`] or a [`Self::Reclaim`] follows for each tunnel.
+    /// A group has a new owner, or a snapshot has replaced the table, so the group's actors on this node must
+    /// stop. If this node owns the group, a [`Self::Birth`] or a [`Self::Reclaim`] follows for each tunnel.
     GroupTaken { group: Group },
     /// Every [`Self::Birth`] that follows a [`Self::GroupTaken`] has been sent, so held packets can be replayed.
     Replay { group: Group },
@@ -69,13 +69,13 @@ pub enum ShardInput {
         datagram: Vec<u8>,
     },
     /// A command for a tunnel.
-    Tunnel { tunnel: TunnelId, order: TunnelOrder },
+    Tunnel { tunnel: TunnelId, order: TunnelCommand },
     /// A command for a session.
     Session {
         /// The session's tunnel.
         tunnel: TunnelId,
         session: SessionId,
-        order: SessionOrder,
+        order: SessionCommand,
     },
     /// Panic, to test that the panic is contained. The request is refused unless the process was started for fault
     /// injection.

@@ -9,7 +9,7 @@ use holdfast_protocol::{SessionId, TunnelId};
 
 /// A copy of the table's state for one tunnel and its sessions.
 #[derive(Clone, Debug)]
-pub struct Image {
+pub struct TunnelSnapshot {
     /// The tunnel's row.
     pub row: Arc<TunnelRow>,
     /// The rows of its sessions, sorted by ID.
@@ -24,7 +24,7 @@ pub struct Image {
     pub replaced: Vec<SessionId>,
 }
 
-impl Image {
+impl TunnelSnapshot {
     /// Copies a tunnel's state from the table. Returns `None` if the table does not have the tunnel.
     pub fn of(table: &Table, tunnel: TunnelId) -> Option<Self> {
         let found = table.tunnel(tunnel)?;

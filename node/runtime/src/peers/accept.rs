@@ -16,21 +16,21 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use super::datagram::Key;
-use super::frame::{Assembly, Received};
-use super::handle::{Member, Shared};
+use super::frame::{Reassembly, Received};
+use super::handle::{Member, TransportState};
 use super::limits::{HANDSHAKES_MAX, SETUP_TIMEOUT};
 use super::refusal::Refusal;
-use super::stream::{self, Ended, Shown};
+use super::stream::{self, ConnectionError, PeerCertificateChain};
 use super::{Frame, Hello, PeerEvents, StreamPauses, revocation};
 
 const LOG_TARGET: &str = "holdfast::peers::accept";
 
 /// Maximum bytes drained from a rejected connection. A Hello is much shorter.
-const PARTING_OCTETS: u64 = 64 * 1024;
+const DRAIN_BYTES_MAX: u64 = 64 * 1024;
 
 /// Accepts and authenticates connections from other members.
 pub(super) struct Acceptor {
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<TransportState>,
     pub(super) events: Arc<dyn PeerEvents>,
     /// Handshake slots for unknown addresses and for members' addresses. They are separate so that unknown
     /// hosts cannot lock members out.
@@ -39,29 +39,29 @@ pub(super) struct Acceptor {
 
 /// A member's connection to this node.
 #[derive(Debug)]
-pub(super) struct Inbound {
+pub(super) struct InboundConnection {
     task: AbortHandle,
     /// The ID of the connection's datagram key.
     key: u64,
     boot: u64,
     from: IpAddr,
-    shown: Shown,
+    shown: PeerCertificateChain,
 }
 
-impl Inbound {
+impl InboundConnection {
     /// Returns the certificate chain that the member presented.
-    pub(super) fn shown(&self) -> &Shown {
+    pub(super) fn peer_certificate(&self) -> &PeerCertificateChain {
         &self.shown
     }
 
-    pub(super) fn end(&self) {
+    pub(super) fn close(&self) {
         self.task.abort();
     }
 }
 
 impl Acceptor {
     /// Creates two pools of [`HANDSHAKES_MAX`] handshake slots.
-    pub(super) fn room() -> [Arc<Semaphore>; 2] {
+    pub(super) fn handshake_slots() -> [Arc<Semaphore>; 2] {
         std::array::from_fn(|_| Arc::new(Semaphore::new(HANDSHAKES_MAX)))
     }
 
@@ -69,7 +69,7 @@ impl Acceptor {
     pub(super) async fn run(self: Arc<Self>, listener: Arc<TcpListener>) {
         loop {
             match listener.accept().await {
-                Ok((stream, address)) => self.let_in(stream, address),
+                Ok((stream, address)) => self.spawn_handshake(stream, address),
                 Err(error) => {
                     tracing::warn!(target: LOG_TARGET, "cannot accept a connection from another member: {error}");
                     // The likely cause is a lack of file descriptors, so an immediate retry would only spin.
@@ -79,7 +79,7 @@ impl Acceptor {
         }
     }
 
-    fn let_in(self: &Arc<Self>, stream: TcpStream, address: SocketAddr) {
+    fn spawn_handshake(self: &Arc<Self>, stream: TcpStream, address: SocketAddr) {
         let ip = address.ip().to_canonical();
         let is_known = self
             .shared
@@ -95,12 +95,15 @@ impl Acceptor {
         };
         let acceptor = self.clone();
         tokio::spawn(async move {
-            let set_up = timeout(SETUP_TIMEOUT, acceptor.greet(stream)).await;
+            let set_up = timeout(SETUP_TIMEOUT, acceptor.handshake(stream)).await;
             drop(permit);
             let ended = match set_up {
                 Ok(Ok((stream, hello, shown))) => {
                     if let Some(member) = acceptor.shared.member(hello.node) {
-                        acceptor.shared.follow(&member, address.ip()).await;
+                        acceptor
+                            .shared
+                            .refresh_address_for_inbound(&member, address.ip())
+                            .await;
                     }
                     return acceptor.admit(stream, hello, shown, address);
                 }
@@ -110,9 +113,9 @@ impl Acceptor {
                 }
             };
             match ended {
-                Ended::Refused(refusal) => {
+                ConnectionError::Refused(refusal) => {
                     let metrics = &acceptor.shared.metrics;
-                    acceptor.shared.refusals.note(metrics, address, &refusal);
+                    acceptor.shared.refusals.record(metrics, address, &refusal);
                 }
                 other => {
                     tracing::debug!(target: LOG_TARGET, %address, "an incoming peer connection failed: {other}")
@@ -121,25 +124,28 @@ impl Acceptor {
         });
     }
 
-    async fn greet(&self, tcp: TcpStream) -> Result<(TlsStream<TcpStream>, Hello, Shown), Ended> {
+    async fn handshake(
+        &self,
+        tcp: TcpStream,
+    ) -> Result<(TlsStream<TcpStream>, Hello, PeerCertificateChain), ConnectionError> {
         stream::set_options(&tcp)?;
         let config = self
             .shared
             .credentials
             .load()
-            .acceptor(self.shared.expected(None));
+            .server_config(self.shared.expected_peer(None));
         let config =
             config.map_err(|error| Refusal::Protocol(format!("local TLS configuration: {error}")))?;
         let mut tls = match TlsAcceptor::from(config).accept(tcp).into_fallible().await {
             Ok(tls) => tls,
             Err((error, tcp)) => {
-                part(tcp).await;
+                drain_and_close(tcp).await;
                 return Err(error.into());
             }
         };
-        let (certified, shown) = stream::certified(tls.get_ref().1)?;
+        let (certified, shown) = stream::peer_identity(tls.get_ref().1)?;
         let hello = stream::read_hello(&mut tls, &certified).await?;
-        if let Err(refusal) = self.shared.same_generation(&hello, &*self.events) {
+        if let Err(refusal) = self.shared.check_generation(&hello, &*self.events) {
             // Send our Hello anyway, so that the peer exits if it belongs to the older generation.
             stream::write_hello(&mut tls, &self.shared.hello.load_full()).await?;
             return Err(refusal.into());
@@ -149,12 +155,12 @@ impl Acceptor {
 
     /// Registers the connection, replacing any earlier one of the same member. If the earlier connection
     /// belongs to another process at another address, the new one is rejected instead. A dead earlier
-    /// connection ends within [`super::limits::SILENCE_MAX`].
+    /// connection ends within [`super::limits::READ_TIMEOUT`].
     fn admit(
         self: &Arc<Self>,
         stream: TlsStream<TcpStream>,
         hello: Hello,
-        shown: Shown,
+        shown: PeerCertificateChain,
         address: SocketAddr,
     ) {
         let Some(member) = self.shared.member(hello.node) else {
@@ -166,11 +172,11 @@ impl Acceptor {
             // The member has just been removed.
             return;
         }
-        let is_double = |earlier: &&Inbound| {
+        let is_double = |earlier: &&InboundConnection| {
             earlier.boot != hello.boot && earlier.from != from && !earlier.task.is_finished()
         };
         if let Some(earlier) = inbound.as_ref().filter(is_double) {
-            self.refuse_double(&member, &hello, earlier.from, from);
+            self.reject_duplicate_node(&member, &hello, earlier.from, from);
             return;
         }
         let expected = member.address().ip().to_canonical();
@@ -181,8 +187,10 @@ impl Acceptor {
                 expected,
                 found,
             };
-            member.note(|notes| notes.doubled = Some((Instant::now(), refusal.to_string())));
-            self.shared.refusals.note(&self.shared.metrics, address, &refusal);
+            member.with_details(|notes| notes.doubled = Some((Instant::now(), refusal.to_string())));
+            self.shared
+                .refusals
+                .record(&self.shared.metrics, address, &refusal);
             return;
         }
         let key = match Key::export(stream.get_ref().1) {
@@ -193,8 +201,11 @@ impl Acceptor {
             }
         };
         let (node, boot) = (hello.node, hello.boot);
-        let task = tokio::spawn(self.clone().listen_to(member.clone(), stream, address, key));
-        let entry = Inbound {
+        let task = tokio::spawn(
+            self.clone()
+                .serve_connection(member.clone(), stream, address, key),
+        );
+        let entry = InboundConnection {
             task: task.abort_handle(),
             key,
             boot,
@@ -207,7 +218,7 @@ impl Acceptor {
             self.shared.openers.remove(earlier.key);
             if earlier.boot != boot {
                 let (refusals, metrics) = (&self.shared.refusals, &self.shared.metrics);
-                refusals.note_plain(
+                refusals.record_message(
                     metrics,
                     Counter::PeersReplaced,
                     format_args!(
@@ -217,7 +228,7 @@ impl Acceptor {
             }
         }
         drop(inbound);
-        member.note(|notes| {
+        member.with_details(|notes| {
             notes.heard = true;
             notes.hello = Some(hello);
         });
@@ -226,18 +237,18 @@ impl Acceptor {
         member.heard_of.notify_one();
     }
 
-    fn refuse_double(&self, member: &Member, hello: &Hello, first: IpAddr, second: IpAddr) {
+    fn reject_duplicate_node(&self, member: &Member, hello: &Hello, first: IpAddr, second: IpAddr) {
         let refusal = Refusal::Doubled {
             node: hello.node,
             first,
             second,
         };
-        member.note(|notes| notes.doubled = Some((Instant::now(), refusal.to_string())));
+        member.with_details(|notes| notes.doubled = Some((Instant::now(), refusal.to_string())));
         let (refusals, metrics) = (&self.shared.refusals, &self.shared.metrics);
-        refusals.note(metrics, SocketAddr::new(second, 0), &refusal);
+        refusals.record(metrics, SocketAddr::new(second, 0), &refusal);
     }
 
-    async fn listen_to(
+    async fn serve_connection(
         self: Arc<Self>,
         member: Arc<Member>,
         mut stream: TlsStream<TcpStream>,
@@ -245,7 +256,7 @@ impl Acceptor {
         key: u64,
     ) {
         let node = member.config.load().id;
-        let _gone = Gone {
+        let _gone = InboundGuard {
             member: &member,
             shared: &self.shared,
             key,
@@ -254,15 +265,17 @@ impl Acceptor {
             Ok(()) => self.read(node, &mut stream).await,
             Err(ended) => ended,
         };
-        if let Ended::Refused(refusal) = &ended {
-            self.shared.refusals.note(&self.shared.metrics, address, refusal);
+        if let ConnectionError::Refused(refusal) = &ended {
+            self.shared
+                .refusals
+                .record(&self.shared.metrics, address, refusal);
         }
         tracing::debug!(target: LOG_TARGET, node = node.get(), %address, "the incoming connection from a member closed: {ended}");
     }
 
     /// Applies the frame and returns `true` if it lists revoked certificates. The transport handles such
     /// frames itself.
-    fn takes_revocations(&self, frame: &Frame) -> bool {
+    fn handle_revocations(&self, frame: &Frame) -> bool {
         let Frame::Order(order) = frame else {
             return false;
         };
@@ -283,8 +296,8 @@ impl Acceptor {
         true
     }
 
-    async fn read(&self, node: NodeId, stream: &mut TlsStream<TcpStream>) -> Ended {
-        let (mut assembly, mut pauses) = (Assembly::default(), StreamPauses::new(clock::since_boot()));
+    async fn read(&self, node: NodeId, stream: &mut TlsStream<TcpStream>) -> ConnectionError {
+        let (mut assembly, mut pauses) = (Reassembly::default(), StreamPauses::new(clock::since_boot()));
         loop {
             let received = stream::read(stream).await;
             pauses.note_frame(clock::since_boot());
@@ -308,7 +321,7 @@ impl Acceptor {
                     Err(error) => return Refusal::Protocol(error.to_string()).into(),
                 },
                 Ok(Received::Frame(frame)) => {
-                    if !self.takes_revocations(&frame) {
+                    if !self.handle_revocations(&frame) {
                         self.events.on_frame(node, frame);
                     }
                     self.shared.metrics.count(Counter::PeersFramesReceived);
@@ -324,10 +337,10 @@ impl Acceptor {
 
 /// Drains and closes a rejected connection. Closing it with unread data would send a reset, and the TLS alert
 /// would be lost.
-async fn part(mut tcp: TcpStream) {
+async fn drain_and_close(mut tcp: TcpStream) {
     let drain = async {
         tcp.shutdown().await?;
-        let mut rest = (&mut tcp).take(PARTING_OCTETS);
+        let mut rest = (&mut tcp).take(DRAIN_BYTES_MAX);
         tokio::io::copy(&mut rest, &mut tokio::io::sink()).await
     };
     // The connection is closed regardless of the result.
@@ -335,13 +348,13 @@ async fn part(mut tcp: TcpStream) {
 }
 
 /// Unregisters an inbound connection when its task ends, unless a newer connection has replaced it.
-struct Gone<'m> {
+struct InboundGuard<'m> {
     member: &'m Member,
-    shared: &'m Shared,
+    shared: &'m TransportState,
     key: u64,
 }
 
-impl Drop for Gone<'_> {
+impl Drop for InboundGuard<'_> {
     fn drop(&mut self) {
         self.shared.openers.remove(self.key);
         let mut inbound = self
@@ -351,7 +364,7 @@ impl Drop for Gone<'_> {
             .expect("never poisoned: held for a swap");
         if inbound.as_ref().is_some_and(|inbound| inbound.key == self.key) {
             *inbound = None;
-            self.member.note(|notes| notes.heard = false);
+            self.member.with_details(|notes| notes.heard = false);
         }
     }
 }

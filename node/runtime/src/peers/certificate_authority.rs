@@ -16,7 +16,7 @@ use super::Identity;
 pub const VALIDITY: Duration = Duration::days(3650);
 
 /// The prefix of a CA's common name. The cluster ID follows it.
-pub(super) const CA_NAME: &str = "Holdfast CA of ";
+pub(super) const CA_NAME_PREFIX: &str = "Holdfast CA of ";
 
 /// Certificates are backdated by this much, because a member's clock may be behind.
 pub const BACK_DATED: Duration = Duration::days(1);
@@ -53,20 +53,20 @@ impl Validity {
 }
 
 /// A certificate and its private key, both PEM-encoded. `Debug` omits the key.
-pub struct Issued {
+pub struct IssuedCertificate {
     pub certificate: String,
     pub key: Zeroizing<String>,
 }
 
 /// A cluster's certificate authority.
-pub struct Authority {
+pub struct CertificateAuthority {
     cluster_id: String,
     issuer: Issuer<'static, KeyPair>,
     /// The CA's own certificate, PEM-encoded.
     certificate: String,
 }
 
-impl Authority {
+impl CertificateAuthority {
     /// Creates a CA with a new key.
     pub fn new(cluster_id: &str, validity: Validity) -> Result<Self, rcgen::Error> {
         let (params, key) = (ca_params(cluster_id, validity), KeyPair::generate()?);
@@ -92,15 +92,15 @@ impl Authority {
     }
 
     /// Returns the CA's own certificate and key.
-    pub fn issued(&self) -> Issued {
-        Issued {
+    pub fn issued(&self) -> IssuedCertificate {
+        IssuedCertificate {
             certificate: self.certificate.clone(),
             key: Zeroizing::new(self.issuer.key().serialize_pem()),
         }
     }
 
     /// Creates a key and a certificate for a node, valid for both TLS client and server use.
-    pub fn issue(&self, node: NodeId, validity: Validity) -> Result<Issued, rcgen::Error> {
+    pub fn issue(&self, node: NodeId, validity: Validity) -> Result<IssuedCertificate, rcgen::Error> {
         let identity = Identity {
             cluster_id: self.cluster_id.clone(),
             node,
@@ -109,7 +109,11 @@ impl Authority {
     }
 
     /// Issues a certificate for any identity, because a CA may serve several clusters.
-    pub fn issue_to(&self, identity: &Identity, validity: Validity) -> Result<Issued, rcgen::Error> {
+    pub fn issue_to(
+        &self,
+        identity: &Identity,
+        validity: Validity,
+    ) -> Result<IssuedCertificate, rcgen::Error> {
         let name = format!("node {} of {}", identity.node, identity.cluster_id);
         let mut params = params(&name, validity);
         params.subject_alt_names = vec![SanType::URI(identity.uri().try_into()?)];
@@ -120,27 +124,27 @@ impl Authority {
         ];
         params.use_authority_key_identifier_extension = true;
         let key = KeyPair::generate()?;
-        Ok(Issued {
+        Ok(IssuedCertificate {
             certificate: params.signed_by(&key, &self.issuer)?.pem(),
             key: Zeroizing::new(key.serialize_pem()),
         })
     }
 }
 
-impl fmt::Debug for Issued {
+impl fmt::Debug for IssuedCertificate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Issued(..)")
     }
 }
 
-impl fmt::Debug for Authority {
+impl fmt::Debug for CertificateAuthority {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Authority({})", self.cluster_id)
     }
 }
 
 fn ca_params(cluster_id: &str, validity: Validity) -> CertificateParams {
-    let mut params = params(&format!("{CA_NAME}{cluster_id}"), validity);
+    let mut params = params(&format!("{CA_NAME_PREFIX}{cluster_id}"), validity);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params

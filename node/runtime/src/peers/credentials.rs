@@ -6,32 +6,32 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use holdfast_cluster::NodeId;
 use holdfast_config::values::pem;
-use holdfast_config::{ClusterConfig, Finding, is_cluster_id};
+use holdfast_config::{CertificateFileError, ClusterConfig, is_cluster_id};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, TrustAnchor, UnixTime};
 use rustls::sign::CertifiedKey;
 use time::OffsetDateTime;
 
-use super::certificate_authority::CA_NAME;
+use super::certificate_authority::CA_NAME_PREFIX;
 use super::refusal::Refusal;
 use super::revocation::Fingerprint;
-use super::tls::{Credentials, Identity, Role, SYNCHRONIZE, Trust, provider};
+use super::tls::{CLOCK_HINT, Credentials, Identity, Role, TrustStore, provider};
 
 /// A certificate that expires within this many days causes a warning.
-const SOON_DAYS: u32 = 30;
+const EXPIRY_WARNING_DAYS: u32 = 30;
 
 /// Validates the files for this node, and returns all problems.
-pub fn examine(cluster: &ClusterConfig, node: NodeId) -> Vec<Finding> {
+pub fn validate(cluster: &ClusterConfig, node: NodeId) -> Vec<CertificateFileError> {
     load(cluster, node).err().unwrap_or_default()
 }
 
-/// Returns whether a finding of [`examine`] is about an expired or not yet valid certificate.
+/// Returns whether a finding of [`validate`] is about an expired or not yet valid certificate.
 pub fn depends_on_clock(finding: &str) -> bool {
-    finding.ends_with(SYNCHRONIZE)
+    finding.ends_with(CLOCK_HINT)
 }
 
 /// Returns a warning with the file, the date and the remedy if the certificate expires within a month.
-pub fn ends_soon(cluster: &ClusterConfig, node: NodeId) -> Option<String> {
+pub fn expiry_warning(cluster: &ClusterConfig, node: NodeId) -> Option<String> {
     let credentials = load(cluster, node).ok()?;
     let (own, between) = credentials.chain.split_first()?;
     let day = std::time::Duration::from_secs(86_400);
@@ -40,11 +40,11 @@ pub fn ends_soon(cluster: &ClusterConfig, node: NodeId) -> Option<String> {
     let ended = |days: &u32| {
         let judged = credentials
             .trust
-            .identify(own, between, after(*days), Role::Dialler);
+            .verify(own, between, after(*days), Role::Dialler);
         judged.is_err()
     };
     // The certificate is valid now. If it is still valid in a month, the days in between need no check.
-    let days = Some(SOON_DAYS)
+    let days = Some(EXPIRY_WARNING_DAYS)
         .filter(ended)
         .and_then(|last| (1..=last).find(ended))?;
     let date = (OffsetDateTime::now_utc() + day * (days - 1)).date();
@@ -66,11 +66,11 @@ pub fn how_to_replace(node: NodeId) -> String {
 
 /// Reads the cluster ID from a CA certificate that `holdfast cluster init` created.
 pub fn cluster_of_ca(path: &Path) -> Result<String, String> {
-    let anchors = anchors(path)?;
+    let anchors = trust_anchors(path)?;
     let name = |anchor: &TrustAnchor<'_>| {
         let subject = String::from_utf8_lossy(&anchor.subject).into_owned();
         subject
-            .split_once(CA_NAME)
+            .split_once(CA_NAME_PREFIX)
             .map(|(_, id)| id.to_owned())
             .filter(|id| is_cluster_id(id))
     };
@@ -84,7 +84,7 @@ pub fn cluster_of_ca(path: &Path) -> Result<String, String> {
 }
 
 /// Returns the fingerprint and the node ID of the first certificate in a file.
-pub fn shown_by(path: &Path) -> Result<(Fingerprint, NodeId), String> {
+pub fn identify_certificate(path: &Path) -> Result<(Fingerprint, NodeId), String> {
     let certificates = pem::certificates(path)?;
     let identity =
         Identity::of(&certificates[0]).map_err(|refusal| format!("{}: {refusal}", path.display()))?;
@@ -93,12 +93,12 @@ pub fn shown_by(path: &Path) -> Result<(Fingerprint, NodeId), String> {
 
 /// Checks that a newly issued PEM certificate names `node`, and that the CA in `ca` validates it for both TLS
 /// client and server use.
-pub fn is_issued_by(ca: &Path, certificate: &str, node: NodeId) -> Result<(), String> {
-    let trust = Trust::new(anchors(ca)?);
+pub fn verify_issued_by(ca: &Path, certificate: &str, node: NodeId) -> Result<(), String> {
+    let trust = TrustStore::new(trust_anchors(ca)?);
     let own = CertificateDer::from_pem_slice(certificate.as_bytes()).map_err(|error| error.to_string())?;
     for role in [Role::Dialler, Role::Acceptor] {
         let identity = trust
-            .identify(&own, &[], now(), role)
+            .verify(&own, &[], now(), role)
             .map_err(|refusal| refusal.to_string())?;
         if identity.node != node {
             return Err(format!("the certificate is for node {}", identity.node));
@@ -108,17 +108,17 @@ pub fn is_issued_by(ca: &Path, certificate: &str, node: NodeId) -> Result<(), St
 }
 
 /// Reads and validates the files.
-pub(super) fn load(cluster: &ClusterConfig, node: NodeId) -> Result<Credentials, Vec<Finding>> {
+pub(super) fn load(cluster: &ClusterConfig, node: NodeId) -> Result<Credentials, Vec<CertificateFileError>> {
     let mut findings = Vec::new();
-    let mut note = |key, text| findings.push(Finding { key, text });
-    let anchors = anchors(&cluster.ca).map_err(|text| note("ca", text)).ok();
+    let mut note = |key, text| findings.push(CertificateFileError { key, text });
+    let anchors = trust_anchors(&cluster.ca).map_err(|text| note("ca", text)).ok();
     let chain = certificates(&cluster.certificate)
         .map_err(|text| note("certificate", text))
         .ok();
     let key = private_key(&cluster.key).map_err(|text| note("key", text)).ok();
-    let trust = anchors.map(|anchors| Arc::new(Trust::new(anchors)));
+    let trust = anchors.map(|anchors| Arc::new(TrustStore::new(anchors)));
     if let Some(chain) = &chain
-        && let Err(text) = judge(chain, trust.as_deref(), cluster, node)
+        && let Err(text) = validate_chain(chain, trust.as_deref(), cluster, node)
     {
         note("certificate", text);
     }
@@ -146,9 +146,9 @@ pub(super) fn load(cluster: &ClusterConfig, node: NodeId) -> Result<Credentials,
     }
 }
 
-fn judge(
+fn validate_chain(
     chain: &[CertificateDer<'static>],
-    trust: Option<&Trust>,
+    trust: Option<&TrustStore>,
     cluster: &ClusterConfig,
     node: NodeId,
 ) -> Result<(), String> {
@@ -160,12 +160,8 @@ fn judge(
     let found = match trust {
         None => Identity::of(own).map_err(about)?,
         Some(trust) => {
-            trust
-                .identify(own, between, now(), Role::Acceptor)
-                .map_err(about)?;
-            trust
-                .identify(own, between, now(), Role::Dialler)
-                .map_err(about)?
+            trust.verify(own, between, now(), Role::Acceptor).map_err(about)?;
+            trust.verify(own, between, now(), Role::Dialler).map_err(about)?
         }
     };
     if found.cluster_id != cluster.id {
@@ -183,7 +179,7 @@ fn judge(
     Ok(())
 }
 
-fn anchors(path: &Path) -> Result<Vec<TrustAnchor<'static>>, String> {
+fn trust_anchors(path: &Path) -> Result<Vec<TrustAnchor<'static>>, String> {
     let anchor = |certificate: &CertificateDer<'static>| {
         webpki::anchor_from_trusted_cert(certificate)
             .map(|anchor| anchor.to_owned())
@@ -193,14 +189,14 @@ fn anchors(path: &Path) -> Result<Vec<TrustAnchor<'static>>, String> {
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    pem::certificates(path).map_err(|text| hinted(path, text))
+    pem::certificates(path).map_err(|text| add_missing_file_hint(path, text))
 }
 
 fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
-    pem::private_key(path).map_err(|text| hinted(path, text))
+    pem::private_key(path).map_err(|text| add_missing_file_hint(path, text))
 }
 
-fn hinted(path: &Path, text: String) -> String {
+fn add_missing_file_hint(path: &Path, text: String) -> String {
     match path.exists() {
         true => text,
         false => format!("{text}; \"holdfast cluster init\" creates certificates and keys"),

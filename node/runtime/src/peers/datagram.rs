@@ -44,30 +44,30 @@ pub(super) struct Key {
 
 /// Encrypts datagrams on the side that opened the connection.
 #[derive(Debug)]
-pub(super) struct Sealer {
+pub(super) struct Encryptor {
     key: Key,
     next: AtomicU64,
 }
 
 /// Decrypts datagrams on the side that accepted the connection.
 #[derive(Debug)]
-struct Opener {
+struct Decryptor {
     node: NodeId,
     key: Key,
-    window: Window,
+    window: ReplayWindow,
 }
 
 /// The datagram keys of all inbound connections.
 #[derive(Debug, Default)]
-pub(super) struct Openers {
-    openers: Mutex<BTreeMap<u64, Opener>>,
+pub(super) struct InboundKeys {
+    openers: Mutex<BTreeMap<u64, Decryptor>>,
     /// The packet threads' keys, which they read without a lock.
     packets: ArcSwap<BTreeMap<u64, (NodeId, Arc<wire::Key>)>>,
 }
 
 /// Why a datagram is dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Dropped {
+pub(super) enum DecryptError {
     /// The datagram does not authenticate under the key of any connected member.
     Unknown,
     /// The datagram is a duplicate, or is older than the replay window.
@@ -76,7 +76,7 @@ pub(super) enum Dropped {
 
 /// Tracks which of the last 64 sequence numbers have been received.
 #[derive(Debug, Default)]
-struct Window {
+struct ReplayWindow {
     /// The highest received sequence number plus one, or 0 before the first datagram.
     next: u64,
     /// Bit n is set if `next - 1 - n` has been received.
@@ -106,7 +106,7 @@ impl std::fmt::Debug for Key {
     }
 }
 
-impl Sealer {
+impl Encryptor {
     /// Creates an encryptor that starts at sequence number 0.
     pub(super) fn new(key: Key) -> Self {
         Self {
@@ -121,7 +121,7 @@ impl Sealer {
     }
 
     /// Encrypts a payload into a datagram. Returns `None` if the payload is too long.
-    pub(super) fn seal(&self, octets: &[u8]) -> Option<Vec<u8>> {
+    pub(super) fn encrypt(&self, octets: &[u8]) -> Option<Vec<u8>> {
         if octets.len() > DATAGRAM_OCTETS_MAX {
             return None;
         }
@@ -141,14 +141,14 @@ impl Sealer {
     }
 }
 
-impl Openers {
+impl InboundKeys {
     /// Registers the datagram key of `node`, and returns the key's ID.
     pub(super) fn add(&self, node: NodeId, key: Key) -> u64 {
         let id = key.id;
-        let opener = Opener {
+        let opener = Decryptor {
             node,
             key,
-            window: Window::default(),
+            window: ReplayWindow::default(),
         };
         self.change(|openers| openers.insert(id, opener));
         id
@@ -164,7 +164,7 @@ impl Openers {
         self.packets.load().get(&id).cloned()
     }
 
-    fn change(&self, change: impl FnOnce(&mut BTreeMap<u64, Opener>) -> Option<Opener>) {
+    fn change(&self, change: impl FnOnce(&mut BTreeMap<u64, Decryptor>) -> Option<Decryptor>) {
         let mut openers = self.lock();
         change(&mut openers);
         let keys = openers
@@ -174,41 +174,41 @@ impl Openers {
     }
 
     /// Decrypts a datagram, and returns its sender and its payload.
-    pub(super) fn open(&self, sealed: &[u8]) -> Result<(NodeId, Vec<u8>), Dropped> {
+    pub(super) fn decrypt(&self, sealed: &[u8]) -> Result<(NodeId, Vec<u8>), DecryptError> {
         let (header, body) = sealed
             .split_at_checked(HEADER_OCTETS)
             .filter(|_| sealed.len() <= SEALED_OCTETS_MAX)
-            .ok_or(Dropped::Unknown)?;
+            .ok_or(DecryptError::Unknown)?;
         let word =
             |octets: &[u8]| u64::from_be_bytes(octets.try_into().expect("half of the header is 8 octets"));
         let (id, number) = (word(&header[..8]), word(&header[8..]));
         let mut openers = self.lock();
-        let opener = openers.get_mut(&id).ok_or(Dropped::Unknown)?;
+        let opener = openers.get_mut(&id).ok_or(DecryptError::Unknown)?;
         let mut body = body.to_vec();
         let length = opener
             .key
             .key
             .open_in_place(nonce(number), Aad::from(header), &mut body)
-            .map_err(|_| Dropped::Unknown)?
+            .map_err(|_| DecryptError::Unknown)?
             .len();
         // Update the window only after authentication, so that a forged number cannot advance it.
-        if !opener.window.take(number) {
-            return Err(Dropped::Replayed);
+        if !opener.window.check_and_mark(number) {
+            return Err(DecryptError::Replayed);
         }
         body.truncate(length);
         Ok((opener.node, body))
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, Opener>> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, Decryptor>> {
         self.openers
             .lock()
             .expect("never poisoned: nothing panics while it is held")
     }
 }
 
-impl Window {
+impl ReplayWindow {
     /// Marks a sequence number as received. Returns `false` if it is a duplicate or too old.
-    fn take(&mut self, number: u64) -> bool {
+    fn check_and_mark(&mut self, number: u64) -> bool {
         if number >= self.next {
             let Some(next) = number.checked_add(1) else {
                 return false;
@@ -247,39 +247,43 @@ mod tests {
     }
 
     #[test]
-    fn what_is_sealed_opens_once() {
-        let (sealer, openers) = (Sealer::new(key(5)), Openers::default());
+    fn datagram_round_trips_and_its_replay_is_rejected() {
+        let (sealer, openers) = (Encryptor::new(key(5)), InboundKeys::default());
         openers.add(NodeId::new(2), key(5));
-        let sealed = sealer.seal(b"probe").expect("short");
-        assert_eq!(openers.open(&sealed), Ok((NodeId::new(2), b"probe".to_vec())));
-        assert_eq!(openers.open(&sealed), Err(Dropped::Replayed));
-        assert!(sealer.seal(&[0; DATAGRAM_OCTETS_MAX]).is_some());
-        assert_eq!(sealer.seal(&[0; DATAGRAM_OCTETS_MAX + 1]), None);
+        let sealed = sealer.encrypt(b"probe").expect("short");
+        assert_eq!(openers.decrypt(&sealed), Ok((NodeId::new(2), b"probe".to_vec())));
+        assert_eq!(openers.decrypt(&sealed), Err(DecryptError::Replayed));
+        assert!(sealer.encrypt(&[0; DATAGRAM_OCTETS_MAX]).is_some());
+        assert_eq!(sealer.encrypt(&[0; DATAGRAM_OCTETS_MAX + 1]), None);
     }
 
     #[test]
-    fn whatever_octet_is_changed_it_does_not_open() {
-        let (sealer, openers) = (Sealer::new(key(5)), Openers::default());
+    fn modified_or_truncated_datagram_is_rejected() {
+        let (sealer, openers) = (Encryptor::new(key(5)), InboundKeys::default());
         openers.add(NodeId::new(2), key(5));
-        let sealed = sealer.seal(b"probe").expect("short");
+        let sealed = sealer.encrypt(b"probe").expect("short");
         for index in 0..sealed.len() {
             let mut forged = sealed.clone();
             forged[index] ^= 1;
-            assert_eq!(openers.open(&forged), Err(Dropped::Unknown), "octet {index}");
             assert_eq!(
-                openers.open(&sealed[..index]),
-                Err(Dropped::Unknown),
+                openers.decrypt(&forged),
+                Err(DecryptError::Unknown),
+                "octet {index}"
+            );
+            assert_eq!(
+                openers.decrypt(&sealed[..index]),
+                Err(DecryptError::Unknown),
                 "{index} octets"
             );
         }
-        assert_eq!(openers.open(&sealed), Ok((NodeId::new(2), b"probe".to_vec())));
+        assert_eq!(openers.decrypt(&sealed), Ok((NodeId::new(2), b"probe".to_vec())));
         openers.remove(5);
-        assert_eq!(openers.open(&sealed), Err(Dropped::Unknown));
+        assert_eq!(openers.decrypt(&sealed), Err(DecryptError::Unknown));
     }
 
     #[test]
-    fn the_window_takes_each_number_once() {
-        let mut window = Window::default();
+    fn replay_window_accepts_each_number_once() {
+        let mut window = ReplayWindow::default();
         for (number, new) in [
             (0, true),
             (0, false),
@@ -297,7 +301,7 @@ mod tests {
             (937, false),
             (u64::MAX, false),
         ] {
-            assert_eq!(window.take(number), new, "{number}");
+            assert_eq!(window.check_and_mark(number), new, "{number}");
         }
     }
 }

@@ -18,24 +18,24 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use super::datagram::{Key, Sealer};
-use super::frame::{self, BEAT as EMPTY};
-use super::handle::{Member, MemberConnection, Shared};
-use super::limits::{BEAT, REDIAL, SETUP_TIMEOUT};
+use super::datagram::{Encryptor, Key};
+use super::frame::{self, KEEPALIVE_FRAME as EMPTY};
+use super::handle::{Member, MemberConnection, TransportState};
+use super::limits::{KEEPALIVE_INTERVAL, RECONNECT_BACKOFF, SETUP_TIMEOUT};
 use super::refusal::Refusal;
-use super::stream::{self, Ended, Shown};
+use super::stream::{self, ConnectionError, PeerCertificateChain};
 use super::{Hello, PeerEvents};
 
 const LOG_TARGET: &str = "holdfast::peers::dial";
 
 /// Queued frames are batched into one write, up to about this many bytes.
-const TOGETHER_OCTETS: usize = 32 * 1024;
+const WRITE_BATCH_BYTES: usize = 32 * 1024;
 
 /// Maintains the outbound connection to one member.
 pub(super) struct Dialler {
     pub(super) node: NodeId,
     pub(super) member: Arc<Member>,
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<TransportState>,
     pub(super) events: Arc<dyn PeerEvents>,
 }
 
@@ -66,13 +66,13 @@ impl Dialler {
         let member = &*self.member;
         // Whether `on_down` has already reported that the connection is refused.
         let mut told = false;
-        let mut wait = REDIAL.0;
+        let mut wait = RECONNECT_BACKOFF.0;
         let mut is_lost = true;
         loop {
             let found = match is_lost {
                 true => {
-                    self.shared.look_up_own().await;
-                    member.look_up(self.shared.listen).await
+                    self.shared.refresh_own_address().await;
+                    member.refresh_address(self.shared.listen).await
                 }
                 // Reuse the address of the connection that has just ended.
                 false => Ok(()),
@@ -84,13 +84,13 @@ impl Dialler {
                 Err(ended) => Ok(Err(ended)),
             };
             let began = Instant::now();
-            match attempt.unwrap_or(Err(Ended::Silent)) {
+            match attempt.unwrap_or(Err(ConnectionError::Silent)) {
                 Ok((stream, hello, sealer, shown)) => {
-                    let ended = self.carry(address, stream, hello, (sealer, shown)).await;
-                    self.lost(address, &ended);
+                    let ended = self.run_connection(address, stream, hello, (sealer, shown)).await;
+                    self.handle_connection_lost(address, &ended);
                     told = false;
-                    if began.elapsed() >= REDIAL.1 {
-                        wait = REDIAL.0;
+                    if began.elapsed() >= RECONNECT_BACKOFF.1 {
+                        wait = RECONNECT_BACKOFF.0;
                         is_lost = false;
                         // Retry at once: "connection refused" distinguishes an exited process from a network
                         // failure.
@@ -98,8 +98,8 @@ impl Dialler {
                     }
                 }
                 Err(ended) => {
-                    self.failed(address, &ended);
-                    if matches!(ended, Ended::Nobody) && !told {
+                    self.handle_connect_failed(address, &ended);
+                    if matches!(ended, ConnectionError::Nobody) && !told {
                         told = true;
                         self.events.on_down(self.node, true);
                     }
@@ -108,8 +108,8 @@ impl Dialler {
             // Jitter keeps the members from retrying at the same moment.
             let jitter = rand::rng().random_range(0.8..1.2);
             tokio::select! {
-                () = tokio::time::sleep(wait.mul_f64(jitter)) => wait = (wait * 2).min(REDIAL.1),
-                () = member.heard_of.notified() => wait = REDIAL.0,
+                () = tokio::time::sleep(wait.mul_f64(jitter)) => wait = (wait * 2).min(RECONNECT_BACKOFF.1),
+                () = member.heard_of.notified() => wait = RECONNECT_BACKOFF.0,
             }
         }
     }
@@ -117,9 +117,9 @@ impl Dialler {
     async fn connect(
         &self,
         address: SocketAddr,
-    ) -> Result<(TlsStream<TcpStream>, Hello, Sealer, Shown), Ended> {
+    ) -> Result<(TlsStream<TcpStream>, Hello, Encryptor, PeerCertificateChain), ConnectionError> {
         let local = self.shared.listen;
-        let target = stream::reachable_from(local, address);
+        let target = stream::map_to_local_family(local, address);
         let socket = if target.is_ipv4() {
             TcpSocket::new_v4()?
         } else {
@@ -130,7 +130,7 @@ impl Dialler {
             socket.bind(SocketAddr::new(local.ip(), 0))?;
         } else if let Some(own) = self.shared.own_address.load_full() {
             // This fails if the address is of another family, or is the outside address of a NAT.
-            let _ = socket.bind(stream::reachable_from(target, SocketAddr::new(*own, 0)));
+            let _ = socket.bind(stream::map_to_local_family(target, SocketAddr::new(*own, 0)));
         }
         let tcp = socket.connect(target).await?;
         stream::set_options(&tcp)?;
@@ -140,35 +140,35 @@ impl Dialler {
         let config = shared
             .credentials
             .load()
-            .dialler(shared.expected(Some(self.node)));
+            .client_config(shared.expected_peer(Some(self.node)));
         let config =
             config.map_err(|error| Refusal::Protocol(format!("local TLS configuration: {error}")))?;
         let mut tls = TlsConnector::from(config).connect(name, tcp).await?;
-        let (certified, shown) = stream::certified(tls.get_ref().1)?;
+        let (certified, shown) = stream::peer_identity(tls.get_ref().1)?;
         let sealer = Key::export(tls.get_ref().1)
             .map_err(|error| Refusal::Protocol(format!("cannot derive the datagram key: {error}")))?;
         stream::write_hello(&mut tls, &self.shared.hello.load_full()).await?;
         let hello = match stream::read_hello(&mut tls, &certified).await {
             // A peer that accepts the connection sends its Hello first.
-            Err(Ended::Closed) => Err(Ended::RefusedUs),
+            Err(ConnectionError::Closed) => Err(ConnectionError::RefusedUs),
             heard => heard,
         }?;
-        self.shared.same_generation(&hello, &*self.events)?;
-        Ok((tls, hello, Sealer::new(sealer), shown))
+        self.shared.check_generation(&hello, &*self.events)?;
+        Ok((tls, hello, Encryptor::new(sealer), shown))
     }
 
     /// Writes the queued frames until the connection ends.
-    async fn carry(
+    async fn run_connection(
         &self,
         address: SocketAddr,
         stream: TlsStream<TcpStream>,
         hello: Hello,
-        (sealer, shown): (Sealer, Shown),
-    ) -> Ended {
+        (sealer, shown): (Encryptor, PeerCertificateChain),
+    ) -> ConnectionError {
         let member = &*self.member;
         let (frames, queue) = unbounded_channel();
         let (long, long_queue) = unbounded_channel();
-        let target = stream::reachable_from(self.shared.listen, address);
+        let target = stream::map_to_local_family(self.shared.listen, address);
         let packets = (hello.newest_version >= PASSED_DATAGRAMS_FROM)
             .then(|| Destination::new(target, sealer.packet_key()));
         let connection = Arc::new(MemberConnection::new(
@@ -181,13 +181,13 @@ impl Dialler {
         // The member may have been disconnected when a certificate was revoked.
         let revoked = self.shared.revoked.all();
         if !revoked.is_empty() {
-            connection.tell_revoked(&revoked);
+            connection.send_revocations(&revoked);
         }
         member.connection.store(Some(connection.clone()));
-        let _down = Down(member);
+        let _down = OutboundGuard(member);
         let node = self.node;
         tracing::info!(target: LOG_TARGET, node = node.get(), %address, program = hello.program, "connected to a member");
-        member.note(|notes| {
+        member.with_details(|notes| {
             notes.hello = Some(hello.clone());
             notes.last_error = None;
         });
@@ -196,31 +196,31 @@ impl Dialler {
         let (reader, writer) = tokio::io::split(stream);
         // Read and write concurrently, so that a closed connection is noticed while a write blocks.
         tokio::select! {
-            ended = watch(reader) => ended,
+            ended = wait_for_close(reader) => ended,
             ended = write(writer, queue, long_queue, &connection) => ended,
-            refusal = connection.cut() => refusal.into(),
+            refusal = connection.wait_for_rejection() => refusal.into(),
         }
     }
 
-    fn lost(&self, address: SocketAddr, ended: &Ended) {
+    fn handle_connection_lost(&self, address: SocketAddr, ended: &ConnectionError) {
         let node = self.node;
         tracing::warn!(target: LOG_TARGET, node = node.get(), %address, "lost the connection to a member: {ended}");
         self.member
-            .note(|notes| notes.last_error = Some(ended.to_string()));
+            .with_details(|notes| notes.last_error = Some(ended.to_string()));
         self.shared.metrics.count(Counter::PeersLost);
         self.events.on_down(node, false);
     }
 
-    fn failed(&self, address: SocketAddr, ended: &Ended) {
+    fn handle_connect_failed(&self, address: SocketAddr, ended: &ConnectionError) {
         let node = self.node;
         let metrics = &self.shared.metrics;
-        if let Ended::Refused(refusal) = ended {
-            self.shared.refusals.note(metrics, address, refusal);
+        if let ConnectionError::Refused(refusal) = ended {
+            self.shared.refusals.record(metrics, address, refusal);
         }
         metrics.count(Counter::PeersDialFailed);
         // Log only when the reason changes.
         let text = ended.to_string();
-        let is_news = self.member.note(|notes| {
+        let is_news = self.member.with_details(|notes| {
             let is_news = notes.last_error.as_ref() != Some(&text);
             notes.last_error = Some(text);
             is_news
@@ -232,16 +232,16 @@ impl Dialler {
 }
 
 /// Unregisters the outbound connection when its task ends.
-struct Down<'m>(&'m Member);
+struct OutboundGuard<'m>(&'m Member);
 
-impl Drop for Down<'_> {
+impl Drop for OutboundGuard<'_> {
     fn drop(&mut self) {
         self.0.connection.store(None);
     }
 }
 
 /// Waits for the connection to end. The peer sends nothing after its Hello, so any data is a protocol error.
-async fn watch(mut reader: impl AsyncRead + Unpin) -> Ended {
+async fn wait_for_close(mut reader: impl AsyncRead + Unpin) -> ConnectionError {
     match reader.read_u8().await {
         Ok(_) => Refusal::Protocol("the peer sent unexpected data on a one-way connection".to_owned()).into(),
         Err(error) => error.into(),
@@ -255,7 +255,7 @@ async fn write(
     mut frames: UnboundedReceiver<Vec<u8>>,
     mut long_frames: UnboundedReceiver<Vec<u8>>,
     connection: &MemberConnection,
-) -> Ended {
+) -> ConnectionError {
     // A long message, and how much of it is written.
     let mut long: Option<(Vec<u8>, usize)> = None;
     loop {
@@ -266,12 +266,12 @@ async fn write(
                 biased;
                 Some(frame) = frames.recv() => octets = frame,
                 Some(message) = long_frames.recv() => long = Some((message, 0)),
-                () = tokio::time::sleep(BEAT) => octets = EMPTY.to_vec(),
+                () = tokio::time::sleep(KEEPALIVE_INTERVAL) => octets = EMPTY.to_vec(),
             }
         }
         // A keepalive is not included in the queue's byte count.
         let mut taken = if octets == EMPTY { 0 } else { octets.len() };
-        while octets.len() < TOGETHER_OCTETS
+        while octets.len() < WRITE_BATCH_BYTES
             && let Ok(more) = frames.try_recv()
         {
             taken += more.len();

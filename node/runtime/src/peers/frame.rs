@@ -8,7 +8,7 @@ use holdfast_io::inter_node::Lane;
 use prost::Message;
 
 use super::limits::{FRAME_OCTETS_MAX, LONG_OCTETS_MIN, PART_OCTETS, RAFT_FRAME_OCTETS_MAX, RAFT_OCTETS_MAX};
-use super::{Hello, Past, proto};
+use super::{Hello, StoredMembership, proto};
 
 /// A message from one member to another.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub enum Frame {
     /// Traffic counters; opaque here.
     Counters(Vec<u8>),
     /// A subscriber packet for the owner of an anchored session. It is never forwarded to a third node.
-    Passed(Passed),
+    Passed(AnchoredPacket),
     /// A heartbeat or its reply; opaque here.
     Probe(Vec<u8>),
 }
@@ -30,7 +30,7 @@ pub enum Frame {
 /// A packet of an anchored session that is sent over TCP, because the packet threads cannot use UDP
 /// ([`holdfast_io::inter_node`]).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Passed {
+pub struct AnchoredPacket {
     /// The local ID of the session's tunnel.
     pub tunnel: u32,
     /// The packet, unchanged from the packet thread.
@@ -85,7 +85,7 @@ pub(super) enum Received {
 }
 
 /// Returns the size limit of a frame whose first octet is `first`.
-pub(super) fn limit(first: u8) -> usize {
+pub(super) fn max_length(first: u8) -> usize {
     if RAFT_TAGS.contains(&first) {
         RAFT_FRAME_OCTETS_MAX
     } else {
@@ -106,7 +106,7 @@ impl Frame {
             Self::Order(octets) => Kind::Order(octets),
             Self::Counters(octets) => Kind::Counters(octets),
             Self::Probe(octets) => Kind::Probe(octets),
-            Self::Passed(Passed { tunnel, packet }) => Kind::Passed(proto::Passed { tunnel, packet }),
+            Self::Passed(AnchoredPacket { tunnel, packet }) => Kind::Passed(proto::Passed { tunnel, packet }),
         };
         encode(kind).map(Encoded::Frame)
     }
@@ -135,9 +135,9 @@ pub(super) fn encode_part(message: &[u8], offset: usize) -> Result<(Vec<u8>, usi
 
 /// Reassembles a long Raft message from its parts.
 #[derive(Debug, Default)]
-pub(super) struct Assembly(Vec<u8>);
+pub(super) struct Reassembly(Vec<u8>);
 
-impl Assembly {
+impl Reassembly {
     /// Appends a part, and returns the whole message after the last part.
     pub(super) fn add(&mut self, part: Vec<u8>, last: bool) -> Result<Option<Frame>, FrameError> {
         let length = self.0.len() + part.len();
@@ -160,7 +160,7 @@ pub(super) fn encode_confirmation(lane: Lane) -> Vec<u8> {
 }
 
 /// An empty frame.
-pub(super) const BEAT: [u8; LENGTH_OCTETS] = [0; LENGTH_OCTETS];
+pub(super) const KEEPALIVE_FRAME: [u8; LENGTH_OCTETS] = [0; LENGTH_OCTETS];
 
 fn encode(kind: proto::peer_frame::Kind) -> Result<Vec<u8>, FrameError> {
     let message = proto::PeerFrame { kind: Some(kind) };
@@ -189,7 +189,11 @@ fn encode(kind: proto::peer_frame::Kind) -> Result<Vec<u8>, FrameError> {
 /// Decodes a frame without its length prefix.
 pub(super) fn decode(octets: &[u8]) -> Result<Received, FrameError> {
     use proto::peer_frame::Kind;
-    if octets.len() > octets.first().map_or(FRAME_OCTETS_MAX, |first| limit(*first)) {
+    if octets.len()
+        > octets
+            .first()
+            .map_or(FRAME_OCTETS_MAX, |first| max_length(*first))
+    {
         return Err(FrameError::TooLong(octets.len()));
     }
     let message =
@@ -207,7 +211,7 @@ pub(super) fn decode(octets: &[u8]) -> Result<Received, FrameError> {
         Some(Kind::Counters(octets)) => Received::Frame(Frame::Counters(octets)),
         Some(Kind::Probe(octets)) => Received::Frame(Frame::Probe(octets)),
         Some(Kind::Passed(proto::Passed { tunnel, packet })) => {
-            Received::Frame(Frame::Passed(Passed { tunnel, packet }))
+            Received::Frame(Frame::Passed(AnchoredPacket { tunnel, packet }))
         }
     })
 }
@@ -301,7 +305,7 @@ impl From<proto::Hello> for Hello {
                 generation: hello.generation,
                 fresh: hello.fresh,
             },
-            past: Past {
+            past: StoredMembership {
                 group: NodeId::each(hello.group),
                 known: NodeId::each(hello.known),
                 learners: NodeId::each(hello.learners),

@@ -20,19 +20,21 @@ use rustls::pki_types::UnixTime;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::sync::{Notify, oneshot};
 
-use super::accept::Inbound;
-use super::datagram::{Openers, Sealer};
+use super::accept::InboundConnection;
+use super::datagram::{Encryptor, InboundKeys};
 use super::frame::{self, Encoded};
 use super::limits::{
-    BEAT, DOUBLED_MEMORY, HANDSHAKES_MAX, LONG_OCTETS_MAX, PASSED_OCTETS_MAX, PROBE_QUEUE_MAX,
-    QUEUE_OCTETS_MAX,
+    ANCHORED_QUEUE_BYTES_MAX, DUPLICATE_WARNING_LIFETIME, HANDSHAKES_MAX, HEARTBEAT_QUEUE_MAX,
+    KEEPALIVE_INTERVAL, LONG_OCTETS_MAX, QUEUE_OCTETS_MAX,
 };
-use super::refusal::{Refusal, Refusals};
-use super::revocation::{self, Fingerprint, Revocation, Revoked};
-use super::stream::{Shown, reachable_from};
+use super::refusal::{Refusal, RefusalLog};
+use super::revocation::{self, Fingerprint, Revocation, RevocationList};
+use super::stream::{PeerCertificateChain, map_to_local_family};
 use super::thread::{self, Sockets};
-use super::tls::{Credentials, Expected, Role};
-use super::{Frame, Hello, Identity, Past, PeerEvents, PeerStatus, PeersConfig, StartError, credentials};
+use super::tls::{Credentials, ExpectedPeer, Role};
+use super::{
+    Frame, Hello, Identity, PeerEvents, PeerStatus, PeersConfig, StartError, StoredMembership, credentials,
+};
 
 const LOG_TARGET: &str = "holdfast::peers::handle";
 
@@ -43,21 +45,21 @@ pub struct Peers;
 /// Sends frames and datagrams to other members. Clones are cheap.
 #[derive(Clone, Debug)]
 pub struct PeersHandle {
-    shared: Arc<Shared>,
+    shared: Arc<TransportState>,
     /// Dropped with the last handle, which ends the thread too.
-    running: Arc<Mutex<Option<Running>>>,
+    running: Arc<Mutex<Option<PeersThread>>>,
 }
 
 /// The peers thread, which exits when `stop` is dropped.
 #[derive(Debug)]
-struct Running {
+struct PeersThread {
     stop: oneshot::Sender<()>,
     thread: JoinHandle<()>,
 }
 
 /// The state that the handles and the peers thread share.
 #[derive(Debug)]
-pub(super) struct Shared {
+pub(super) struct TransportState {
     /// All members except this node. A reload replaces the map.
     pub(super) members: ArcSwap<BTreeMap<NodeId, Arc<Member>>>,
     /// Passes new members to the peers thread, which connects to them. It is locked while the member list
@@ -76,9 +78,9 @@ pub(super) struct Shared {
     pub(super) own_address: ArcSwapOption<IpAddr>,
     /// This node's `[[member]]` address, if that is a DNS name.
     pub(super) own_name: ArcSwapOption<MemberAddress>,
-    pub(super) revoked: Arc<Revoked>,
-    pub(super) openers: Openers,
-    pub(super) refusals: Refusals,
+    pub(super) revoked: Arc<RevocationList>,
+    pub(super) openers: InboundKeys,
+    pub(super) refusals: RefusalLog,
     pub(super) metrics: Arc<Metrics>,
 }
 
@@ -92,17 +94,17 @@ pub(super) struct Member {
     /// The outbound connection, while it is established.
     pub(super) connection: ArcSwapOption<MemberConnection>,
     /// The inbound connection, while it is established.
-    pub(super) inbound: Mutex<Option<Inbound>>,
+    pub(super) inbound: Mutex<Option<InboundConnection>>,
     /// Ends the reconnect backoff early, for example when the member has connected to this node.
     pub(super) heard_of: Notify,
     /// Stops the outbound connection's task when the member is removed.
     pub(super) hang_up: Notify,
-    notes: Mutex<Notes>,
+    notes: Mutex<StatusDetails>,
 }
 
 /// Details about a member for status output.
 #[derive(Debug, Default)]
-pub(super) struct Notes {
+pub(super) struct StatusDetails {
     pub(super) hello: Option<Hello>,
     pub(super) heard: bool,
     pub(super) last_error: Option<String>,
@@ -113,17 +115,17 @@ pub(super) struct Notes {
 /// The sending side of an established connection to a member.
 #[derive(Debug)]
 pub(super) struct MemberConnection {
-    pub(super) frames: Lane,
+    pub(super) frames: SendQueue,
     /// The queue of long Raft messages, which are sent in parts.
-    pub(super) long: Lane,
+    pub(super) long: SendQueue,
     /// The remote address. Datagrams keep using it even if the member's configured address has changed.
     address: SocketAddr,
     /// The certificate chain that the member presented.
-    pub(super) shown: Shown,
+    pub(super) shown: PeerCertificateChain,
     /// Why the connection must close. It is set before `cut` is notified.
     refusal: OnceLock<Refusal>,
     cut: Notify,
-    sealer: Sealer,
+    sealer: Encryptor,
     /// Where the packet threads send their datagrams, or `None` if the member's release does not support
     /// them.
     packets: Option<Arc<Destination>>,
@@ -132,7 +134,7 @@ pub(super) struct MemberConnection {
 
 /// A send queue of a connection.
 #[derive(Debug)]
-pub(super) struct Lane {
+pub(super) struct SendQueue {
     /// Bounded by `queued`.
     octets: UnboundedSender<Vec<u8>>,
     /// Bytes that are queued or being written.
@@ -143,7 +145,7 @@ impl Peers {
     /// Starts the peers thread, which listens and connects to all members until [`PeersHandle::stop`].
     pub fn start(config: PeersConfig, events: impl PeerEvents) -> Result<PeersHandle, StartError> {
         let credentials = load(&config.cluster, config.node).map_err(StartError::Credentials)?;
-        let revoked = Revoked::open(config.revoked.clone())
+        let revoked = RevocationList::open(config.revoked.clone())
             .map_err(|error| StartError::Credentials(error.to_string()))?;
         let listen = config.cluster.listen;
         let sockets = Sockets::open(listen).map_err(|source| StartError::Listen {
@@ -153,10 +155,10 @@ impl Peers {
         let udp = sockets.udp.try_clone().map_err(StartError::Thread)?;
         let metrics = config.metrics.clone();
         metrics.set_limit(Limit::PeerQueue, QUEUE_OCTETS_MAX as u64);
-        metrics.set_limit(Limit::PeerPassed, PASSED_OCTETS_MAX as u64);
+        metrics.set_limit(Limit::PeerPassed, ANCHORED_QUEUE_BYTES_MAX as u64);
         metrics.set_limit(Limit::PeerHandshakes, HANDSHAKES_MAX as u64);
         let (newcomers, to_dial) = unbounded_channel();
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(TransportState {
             members: ArcSwap::default(),
             newcomers: Mutex::new(newcomers),
             own: Identity {
@@ -170,8 +172,8 @@ impl Peers {
             own_address: ArcSwapOption::empty(),
             own_name: ArcSwapOption::empty(),
             revoked: Arc::new(revoked),
-            openers: Openers::default(),
-            refusals: Refusals::default(),
+            openers: InboundKeys::default(),
+            refusals: RefusalLog::default(),
             metrics,
         });
         shared.set_members(&config.members);
@@ -179,7 +181,7 @@ impl Peers {
         let thread = thread::start(shared.clone(), sockets, Arc::new(events), to_dial, stopped)?;
         Ok(PeersHandle {
             shared,
-            running: Arc::new(Mutex::new(Some(Running { stop, thread }))),
+            running: Arc::new(Mutex::new(Some(PeersThread { stop, thread }))),
         })
     }
 }
@@ -194,7 +196,7 @@ impl PeersHandle {
             return false;
         };
         let (limit, named) = match frame {
-            Frame::Passed(_) => (PASSED_OCTETS_MAX, Limit::PeerPassed),
+            Frame::Passed(_) => (ANCHORED_QUEUE_BYTES_MAX, Limit::PeerPassed),
             _ => (QUEUE_OCTETS_MAX, Limit::PeerQueue),
         };
         let (octets, lane, limit) = match frame.encode() {
@@ -239,7 +241,7 @@ impl PeersHandle {
     /// Sends a low-priority frame, or drops it if the connection has a backlog.
     pub fn send_at_leisure(&self, to: NodeId, frame: Frame) {
         let connection = self.shared.connection(to);
-        if connection.is_some_and(|connection| connection.frames.queued() < PROBE_QUEUE_MAX) {
+        if connection.is_some_and(|connection| connection.frames.queued() < HEARTBEAT_QUEUE_MAX) {
             let _ = self.send(to, frame);
         }
     }
@@ -249,9 +251,9 @@ impl PeersHandle {
     pub fn send_datagram(&self, to: NodeId, octets: Vec<u8>) -> bool {
         let shared = &self.shared;
         let sent = shared.connection(to).is_some_and(|connection| {
-            let target = reachable_from(shared.listen, connection.address);
+            let target = map_to_local_family(shared.listen, connection.address);
             // A send error may be the ICMP error of an earlier datagram. The caller repeats lost datagrams.
-            let sealed = connection.sealer.seal(&octets);
+            let sealed = connection.sealer.encrypt(&octets);
             sealed.is_some_and(|sealed| shared.udp.send_to(&sealed, target).is_ok())
         });
         let counter = if sent {
@@ -325,7 +327,7 @@ impl PeersHandle {
     }
 
     /// Sets the stored membership for future Hello messages.
-    pub fn set_past(&self, past: Past) {
+    pub fn set_past(&self, past: StoredMembership) {
         self.amend_hello(|hello| hello.past.clone_from(&past));
     }
 
@@ -349,7 +351,7 @@ impl PeersHandle {
             return Ok(false);
         }
         shared.credentials.store(Arc::new(credentials));
-        shared.judge_anew();
+        shared.revalidate_connections();
         Ok(true)
     }
 
@@ -383,7 +385,7 @@ impl PeersHandle {
             .lock()
             .expect("never poisoned: held for a take")
             .take();
-        if let Some(Running { stop, thread }) = running {
+        if let Some(PeersThread { stop, thread }) = running {
             drop(stop);
             // A panic there has been reported by the thread itself.
             drop(thread.join());
@@ -398,10 +400,10 @@ fn load(cluster: &ClusterConfig, node: NodeId) -> Result<Credentials, String> {
     })
 }
 
-impl Shared {
+impl TransportState {
     /// Returns the identities that are acceptable for the peer of a connection.
-    pub(super) fn expected(&self, dialled: Option<NodeId>) -> Expected {
-        Expected {
+    pub(super) fn expected_peer(&self, dialled: Option<NodeId>) -> ExpectedPeer {
+        ExpectedPeer {
             own: self.own.clone(),
             members: self.members.load().keys().copied().collect(),
             dialled,
@@ -426,20 +428,20 @@ impl Shared {
             // Send this before closing any connection, because the member's own certificate may need
             // replacing.
             if let Some(connection) = &*member.connection.load() {
-                connection.tell_revoked(&new);
+                connection.send_revocations(&new);
             }
         }
-        self.judge_anew();
+        self.revalidate_connections();
         Ok(())
     }
 
     /// Closes the connections whose peer certificates are no longer accepted.
-    fn judge_anew(&self) {
+    fn revalidate_connections(&self) {
         let credentials = self.credentials.load();
         let now = UnixTime::now();
-        let judge = |Shown(shown): &Shown, role| {
+        let judge = |PeerCertificateChain(shown): &PeerCertificateChain, role| {
             let (own, between) = shown.split_first().expect("who shows none is not let in");
-            let identity = credentials.trust.identify(own, between, now, role)?;
+            let identity = credentials.trust.verify(own, between, now, role)?;
             self.revoked.check(own, identity.node)
         };
         for member in self.members.load().values() {
@@ -451,10 +453,10 @@ impl Shared {
             }
             let inbound = member.inbound.lock().expect("never poisoned: held for a swap");
             if let Some(inbound) = inbound.as_ref()
-                && let Err(refusal) = judge(inbound.shown(), Role::Dialler)
+                && let Err(refusal) = judge(inbound.peer_certificate(), Role::Dialler)
             {
-                self.refusals.note(&self.metrics, member.address(), &refusal);
-                inbound.end();
+                self.refusals.record(&self.metrics, member.address(), &refusal);
+                inbound.close();
             }
         }
     }
@@ -495,7 +497,7 @@ impl Shared {
         // Store the list first, so that a removed member cannot reconnect.
         self.members.store(Arc::new(members.clone()));
         for (_, gone) in earlier.iter().filter(|(node, _)| !members.contains_key(node)) {
-            gone.hang_up();
+            gone.disconnect();
         }
         for (_, member) in members
             .into_iter()
@@ -508,7 +510,7 @@ impl Shared {
 
     /// Checks that the peer belongs to this node's generation of the cluster. Notifies `events` if this node
     /// has been superseded.
-    pub(super) fn same_generation(&self, theirs: &Hello, events: &dyn PeerEvents) -> Result<(), Refusal> {
+    pub(super) fn check_generation(&self, theirs: &Hello, events: &dyn PeerEvents) -> Result<(), Refusal> {
         let ours = self.hello.load().lineage;
         if ours.goes_with(theirs.lineage) {
             return Ok(());
@@ -549,16 +551,16 @@ impl Member {
     }
 
     /// Closes the connections in both directions.
-    fn hang_up(&self) {
+    fn disconnect(&self) {
         self.hang_up.notify_one();
         let inbound = self.inbound.lock().expect("never poisoned: held for a swap");
         if let Some(inbound) = inbound.as_ref() {
-            inbound.end();
+            inbound.close();
         }
     }
 
     /// Runs `change` on the locked status details.
-    pub(super) fn note<T>(&self, change: impl FnOnce(&mut Notes) -> T) -> T {
+    pub(super) fn with_details<T>(&self, change: impl FnOnce(&mut StatusDetails) -> T) -> T {
         change(&mut self.notes.lock().expect("never poisoned: held for assignments"))
     }
 
@@ -580,7 +582,7 @@ impl Member {
             doubled: notes
                 .doubled
                 .as_ref()
-                .filter(|(at, _)| at.elapsed() < DOUBLED_MEMORY)
+                .filter(|(at, _)| at.elapsed() < DUPLICATE_WARNING_LIFETIME)
                 .map(|(_, text)| text.clone()),
         }
     }
@@ -591,10 +593,10 @@ impl MemberConnection {
         frames: UnboundedSender<Vec<u8>>,
         long: UnboundedSender<Vec<u8>>,
         address: SocketAddr,
-        (sealer, packets): (Sealer, Option<Destination>),
-        shown: Shown,
+        (sealer, packets): (Encryptor, Option<Destination>),
+        shown: PeerCertificateChain,
     ) -> Self {
-        let lane = |octets| Lane {
+        let lane = |octets| SendQueue {
             octets,
             queued: AtomicUsize::new(0),
         };
@@ -621,7 +623,7 @@ impl MemberConnection {
     }
 
     /// Sends a list of revoked certificates to the member.
-    pub(super) fn tell_revoked(&self, revocations: &[Revocation]) {
+    pub(super) fn send_revocations(&self, revocations: &[Revocation]) {
         if let Ok(Encoded::Frame(order)) = Frame::Order(revocation::encode(revocations)).encode() {
             self.push(order);
         }
@@ -629,15 +631,15 @@ impl MemberConnection {
 
     /// Completes shortly after the member's certificate has been rejected. The delay lets the revocation
     /// reach the member.
-    pub(super) async fn cut(&self) -> Refusal {
+    pub(super) async fn wait_for_rejection(&self) -> Refusal {
         self.cut.notified().await;
-        tokio::time::sleep(BEAT).await;
+        tokio::time::sleep(KEEPALIVE_INTERVAL).await;
         let refusal = self.refusal.get().cloned();
         refusal.expect("it is set before anyone is notified")
     }
 }
 
-impl Lane {
+impl SendQueue {
     fn queued(&self) -> usize {
         self.queued.load(Ordering::Relaxed)
     }

@@ -30,10 +30,10 @@ pub const QUEUE_OCTETS_MAX: usize = 64 * 1024 * 1024;
 
 /// Subscriber packets are dropped when a member's queue exceeds this many bytes, which bounds how long they
 /// can delay a heartbeat.
-pub const PASSED_OCTETS_MAX: usize = PART_OCTETS;
+pub const ANCHORED_QUEUE_BYTES_MAX: usize = PART_OCTETS;
 
 /// Heartbeats are sent only over UDP while a member's queue exceeds this many bytes.
-pub const PROBE_QUEUE_MAX: usize = 16 * 1024;
+pub const HEARTBEAT_QUEUE_MAX: usize = 16 * 1024;
 
 /// Maximum payload bytes in a datagram. After encryption it must fit any path without fragmentation.
 pub const DATAGRAM_OCTETS_MAX: usize = 1_200;
@@ -42,23 +42,23 @@ pub const DATAGRAM_OCTETS_MAX: usize = 1_200;
 pub const SETUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The initial and the maximum delay between connection attempts. The delay doubles after each attempt.
-pub const REDIAL: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+pub const RECONNECT_BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
 /// An idle connection sends an empty frame at this interval.
-pub const BEAT: Duration = Duration::from_millis(200);
+pub const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A connection is closed when nothing has arrived for this long, which is seven missed keepalives.
-pub const SILENCE_MAX: Duration = Duration::from_millis(1_500);
+pub const READ_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// A connection is closed when sent data stays unacknowledged for this long (TCP_USER_TIMEOUT).
-pub const UNACKNOWLEDGED_MAX: Duration = Duration::from_millis(1_200);
+pub const UNACKNOWLEDGED_TIMEOUT: Duration = Duration::from_millis(1_200);
 
 /// Maximum concurrent handshakes from members' addresses. All other addresses share a separate limit of the
 /// same size.
 pub const HANDSHAKES_MAX: usize = 32;
 
 /// How long the warning about two processes with one node ID is shown after the last rejection.
-pub const DOUBLED_MEMORY: Duration = Duration::from_secs(60);
+pub const DUPLICATE_WARNING_LIFETIME: Duration = Duration::from_secs(60);
 
 /// Each kind of rejection is logged at most once per interval, with the number of suppressed messages.
 pub const LOG_INTERVAL: Duration = Duration::from_secs(30);

@@ -104,31 +104,31 @@ impl Refusal {
 
 /// Counts rejections and rate-limits their log messages, so that an unknown host cannot fill the disk.
 #[derive(Debug, Default)]
-pub(super) struct Refusals {
+pub(super) struct RefusalLog {
     /// For each counter in use, the time of its last log message and the number of messages suppressed since.
     kinds: Mutex<Vec<(Counter, Instant, u64)>>,
 }
 
-impl Refusals {
+impl RefusalLog {
     /// Records that the peer at `address` was rejected.
-    pub(super) fn note(&self, metrics: &Metrics, address: SocketAddr, refusal: &Refusal) {
+    pub(super) fn record(&self, metrics: &Metrics, address: SocketAddr, refusal: &Refusal) {
         let counter = refusal.counter();
         metrics.count(counter);
-        if let Some(others) = self.due(counter) {
+        if let Some(others) = self.check_rate_limit(counter) {
             tracing::warn!(target: LOG_TARGET, %address, others, "a peer was refused: {refusal}");
         }
     }
 
     /// Increments `counter`, and logs `text` subject to the rate limit.
-    pub(super) fn note_plain(&self, metrics: &Metrics, counter: Counter, text: impl fmt::Display) {
+    pub(super) fn record_message(&self, metrics: &Metrics, counter: Counter, text: impl fmt::Display) {
         metrics.count(counter);
-        if let Some(others) = self.due(counter) {
+        if let Some(others) = self.check_rate_limit(counter) {
             tracing::warn!(target: LOG_TARGET, others, "{text}");
         }
     }
 
     /// Returns the number of suppressed messages if a message may be logged now, and otherwise `None`.
-    fn due(&self, counter: Counter) -> Option<u64> {
+    fn check_rate_limit(&self, counter: Counter) -> Option<u64> {
         let now = Instant::now();
         let mut kinds = self.kinds.lock().expect("never poisoned: held for arithmetic");
         match kinds.iter_mut().find(|(kind, ..)| *kind == counter) {

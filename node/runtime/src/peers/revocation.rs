@@ -26,12 +26,13 @@ pub const REVOKED_MAX: usize = 1_024;
 
 /// The type octet of a revocation message. Releases that do not support it ignore it. See `members` for other
 /// types.
-const REVOKED: u8 = 0xd5;
-const NO_FINGERPRINT: &str = "a fingerprint has 64 hexadecimal digits";
+const REVOCATION_TAG: u8 = 0xd5;
+const INVALID_FINGERPRINT: &str = "a fingerprint has 64 hexadecimal digits";
 /// Length of one encoded revocation.
-const OCTETS: usize = 32 + 8 + 8;
+const REVOCATION_OCTETS: usize = 32 + 8 + 8;
 
-/// SHA-256 over a certificate (DER), written in hexadecimal digits as `openssl x509 -fingerprint -sha256` does, without its colons.
+/// SHA-256 over a certificate (DER), written in hexadecimal digits as `openssl x509 -fingerprint -sha256`
+/// does, without its colons.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Fingerprint([u8; 32]);
@@ -72,14 +73,14 @@ impl FromStr for Fingerprint {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let digits: String = text.chars().filter(|digit| *digit != ':').collect();
         if !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
-            return Err(NO_FINGERPRINT);
+            return Err(INVALID_FINGERPRINT);
         }
         let octets: Option<Vec<u8>> = (0..digits.len())
             .step_by(2)
             .map(|at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok())
             .collect();
         let octets = octets.and_then(|octets| octets.try_into().ok());
-        octets.map(Self).ok_or(NO_FINGERPRINT)
+        octets.map(Self).ok_or(INVALID_FINGERPRINT)
     }
 }
 
@@ -99,21 +100,21 @@ impl From<Fingerprint> for String {
 
 /// This node's revocation list and its file.
 #[derive(Debug)]
-pub(super) struct Revoked {
+pub(super) struct RevocationList {
     all: ArcSwap<BTreeMap<Fingerprint, Revocation>>,
     /// Locked while the list is changed.
     file: Mutex<PathBuf>,
 }
 
-impl Revoked {
+impl RevocationList {
     /// Loads the list. A missing file is an empty list.
     pub(super) fn open(file: PathBuf) -> io::Result<Self> {
         let text = match fs::read_to_string(&file) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
-            read => read.map_err(|error| named(&file, &error))?,
+            read => read.map_err(|error| file_error(&file, &error))?,
         };
-        let all: Option<BTreeMap<_, _>> = text.lines().map(read).collect();
-        let all = all.ok_or_else(|| named(&file, &"the file contains an invalid line"))?;
+        let all: Option<BTreeMap<_, _>> = text.lines().map(parse_line).collect();
+        let all = all.ok_or_else(|| file_error(&file, &"the file contains an invalid line"))?;
         Ok(Self {
             all: ArcSwap::from_pointee(all),
             file: Mutex::new(file),
@@ -125,14 +126,14 @@ impl Revoked {
         self.all.load().values().copied().collect()
     }
 
-    pub(super) fn has(&self, certificate: &CertificateDer<'_>) -> bool {
+    pub(super) fn contains(&self, certificate: &CertificateDer<'_>) -> bool {
         let all = self.all.load();
         !all.is_empty() && all.contains_key(&Fingerprint::of(certificate))
     }
 
     /// Returns an error if this certificate of `node` is revoked.
     pub(super) fn check(&self, certificate: &CertificateDer<'_>, node: NodeId) -> Result<(), Refusal> {
-        match self.has(certificate) {
+        match self.contains(certificate) {
             true => Err(Refusal::Revoked(node)),
             false => Ok(()),
         }
@@ -152,13 +153,13 @@ impl Revoked {
             let text = format!("the limit of {REVOKED_MAX} revoked certificates is reached; create a new CA");
             return Err(io::Error::other(text));
         }
-        write(&file, &all).map_err(|error| named(&file, &error))?;
+        write(&file, &all).map_err(|error| file_error(&file, &error))?;
         self.all.store(Arc::new(all));
         Ok(new)
     }
 }
 
-fn named(file: &std::path::Path, what: &dyn fmt::Display) -> io::Error {
+fn file_error(file: &std::path::Path, what: &dyn fmt::Display) -> io::Error {
     io::Error::other(format!("{}: {what}", file.display()))
 }
 
@@ -178,7 +179,7 @@ fn write(file: &std::path::Path, all: &BTreeMap<Fingerprint, Revocation>) -> io:
     fs::rename(&next, file)
 }
 
-fn read(line: &str) -> Option<(Fingerprint, Revocation)> {
+fn parse_line(line: &str) -> Option<(Fingerprint, Revocation)> {
     let mut words = line.split(' ');
     let revocation = Revocation {
         certificate: words.next()?.parse().ok()?,
@@ -190,7 +191,7 @@ fn read(line: &str) -> Option<(Fingerprint, Revocation)> {
 
 /// Encodes revocations for another member.
 pub(super) fn encode(revocations: &[Revocation]) -> Vec<u8> {
-    let mut octets = vec![REVOKED];
+    let mut octets = vec![REVOCATION_TAG];
     for revocation in revocations {
         octets.extend(revocation.certificate.0);
         octets.extend(revocation.node.get().to_be_bytes());
@@ -201,11 +202,14 @@ pub(super) fn encode(revocations: &[Revocation]) -> Vec<u8> {
 
 /// Decodes a message. Returns `None` if it is malformed or of another type.
 pub(super) fn decode(octets: &[u8]) -> Option<Vec<Revocation>> {
-    let (revocations, []) = octets.strip_prefix(&[REVOKED])?.as_chunks::<OCTETS>() else {
+    let (revocations, []) = octets
+        .strip_prefix(&[REVOCATION_TAG])?
+        .as_chunks::<REVOCATION_OCTETS>()
+    else {
         return None;
     };
     let number = |octets: &[u8]| u64::from_be_bytes(octets.try_into().expect("eight octets"));
-    let read = |octets: &[u8; OCTETS]| Revocation {
+    let read = |octets: &[u8; REVOCATION_OCTETS]| Revocation {
         certificate: Fingerprint(*octets.first_chunk().expect("it has more")),
         node: NodeId::new(number(&octets[32..40])),
         since: number(&octets[40..]),
@@ -226,22 +230,22 @@ mod tests {
     }
 
     #[test]
-    fn a_list_is_read_as_it_was_written_and_sent() {
+    fn list_round_trips_through_the_file_and_the_wire_format() {
         let folder = tempfile::tempdir().expect("a folder");
         let file = folder.path().join("revoked");
-        let revoked = Revoked::open(file.clone()).expect("there is none yet");
+        let revoked = RevocationList::open(file.clone()).expect("there is none yet");
         let some = [revocation(7), revocation(1)];
         assert_eq!(revoked.add(&some).expect("written"), some);
         assert_eq!(revoked.add(&some).expect("nothing to do"), []);
         let mut all = revoked.all();
-        assert_eq!(Revoked::open(file.clone()).expect("read").all(), all);
+        assert_eq!(RevocationList::open(file.clone()).expect("read").all(), all);
         assert_eq!(decode(&encode(&all)).as_ref(), Some(&all));
         assert_eq!(decode(&encode(&all)[..60]), None);
         assert_eq!(decode(&[0xd4]), None, "another order");
         all.reverse();
         assert_eq!(all, some);
         std::fs::write(&file, "whatever\n").expect("written");
-        let error = Revoked::open(file).expect_err("no revocation");
+        let error = RevocationList::open(file).expect_err("no revocation");
         assert!(
             error
                 .to_string()
@@ -251,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fingerprint_is_written_as_openssl_does_and_without_colons() {
+    fn fingerprint_uses_the_openssl_format_with_optional_colons() {
         let text = revocation(0xf0).certificate.to_string();
         assert!(text.starts_with("f0f1f2") && text.len() == 64);
         let with_colons: Vec<&str> = text

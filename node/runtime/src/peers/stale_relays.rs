@@ -1,12 +1,12 @@
 //! Detects relayed messages that were delayed in a member's connection, and that would now restart a call's
 //! setup. This module does no I/O.
 //!
-//! A member sends a frame at least every [`super::limits::BEAT`]. A longer pause means that the network, the
-//! sender or this node has stalled, and that the frames which follow it are old.
+//! A member sends a frame at least every [`super::limits::KEEPALIVE_INTERVAL`]. A longer pause means that the
+//! network, the sender or this node has stalled, and that the frames which follow it are old.
 
 use std::time::Duration;
 
-use holdfast_io::inbound::{SETUP_LIFE, is_setup_frame};
+use holdfast_io::inbound::{SETUP_MESSAGE_MAX_AGE, is_setup_frame};
 
 use super::Relay;
 
@@ -14,7 +14,7 @@ use super::Relay;
 #[derive(Debug)]
 pub struct StreamPauses {
     last_frame: Duration,
-    /// When the last pause of [`SETUP_LIFE`] or more ended.
+    /// When the last pause of [`SETUP_MESSAGE_MAX_AGE`] or more ended.
     resumed: Option<Duration>,
 }
 
@@ -29,16 +29,16 @@ impl StreamPauses {
 
     /// Must be called for every frame of the stream, including empty ones.
     pub fn note_frame(&mut self, now: Duration) {
-        if now >= std::mem::replace(&mut self.last_frame, now) + SETUP_LIFE {
+        if now >= std::mem::replace(&mut self.last_frame, now) + SETUP_MESSAGE_MAX_AGE {
             self.resumed = Some(now);
         }
     }
 
     /// Returns whether the most recent frame must be dropped. TCP needs several round trips to deliver its
-    /// backlog, so frames are treated as old for [`SETUP_LIFE`] after a pause.
+    /// backlog, so frames are treated as old for [`SETUP_MESSAGE_MAX_AGE`] after a pause.
     pub fn is_stale(&self, relay: &Relay) -> bool {
         self.resumed
-            .is_some_and(|resumed| self.last_frame < resumed + SETUP_LIFE)
+            .is_some_and(|resumed| self.last_frame < resumed + SETUP_MESSAGE_MAX_AGE)
             && match relay.session {
                 Some(_) => is_setup_frame(&relay.octets),
                 None => relay.tunnel == 0,
@@ -65,7 +65,7 @@ mod tests {
         }
     }
 
-    fn after(frames_ms: &[u64]) -> StreamPauses {
+    fn after_frames_at(frames_ms: &[u64]) -> StreamPauses {
         let mut pauses = StreamPauses::new(Duration::from_millis(frames_ms[0]));
         for at in &frames_ms[1..] {
             pauses.note_frame(Duration::from_millis(*at));
@@ -76,16 +76,19 @@ mod tests {
     #[test]
     fn setup_is_stale_for_a_second_after_a_long_pause() {
         let request = relay(1, Some(1), &CONFIGURE_REQUEST);
-        assert!(!after(&[5_000]).is_stale(&request), "a new stream");
-        assert!(!after(&[5_000, 5_999]).is_stale(&request), "a short pause");
-        assert!(after(&[5_000, 6_000]).is_stale(&request));
-        assert!(after(&[5_000, 6_000, 6_500, 6_999]).is_stale(&request));
-        assert!(!after(&[5_000, 6_000, 6_500, 7_000]).is_stale(&request));
+        assert!(!after_frames_at(&[5_000]).is_stale(&request), "a new stream");
+        assert!(
+            !after_frames_at(&[5_000, 5_999]).is_stale(&request),
+            "a short pause"
+        );
+        assert!(after_frames_at(&[5_000, 6_000]).is_stale(&request));
+        assert!(after_frames_at(&[5_000, 6_000, 6_500, 6_999]).is_stale(&request));
+        assert!(!after_frames_at(&[5_000, 6_000, 6_500, 7_000]).is_stale(&request));
     }
 
     #[test]
-    fn only_setup_is_stale() {
-        let pauses = after(&[0, 5_000]);
+    fn only_setup_messages_are_dropped_after_a_pause() {
+        let pauses = after_frames_at(&[0, 5_000]);
         assert!(pauses.is_stale(&relay(0, None, b"SCCRQ")));
         assert!(!pauses.is_stale(&relay(1, None, b"HELLO")));
         assert!(!pauses.is_stale(&relay(1, Some(1), &ECHO_REQUEST)));

@@ -12,17 +12,17 @@ use tokio::time::timeout;
 
 use super::Hello;
 use super::frame::{self, LENGTH_OCTETS, Received};
-use super::limits::{FRAME_OCTETS_MAX, RAFT_FRAME_OCTETS_MAX, SILENCE_MAX, UNACKNOWLEDGED_MAX};
+use super::limits::{FRAME_OCTETS_MAX, RAFT_FRAME_OCTETS_MAX, READ_TIMEOUT, UNACKNOWLEDGED_TIMEOUT};
 use super::refusal::Refusal;
 use super::tls::{self, Identity};
 
 /// A frame is read in chunks of this many bytes, so that its untrusted length prefix cannot force a large
 /// allocation.
-const READ_OCTETS: usize = 64 * 1024;
+const READ_CHUNK_BYTES: usize = 64 * 1024;
 
 /// Why a connection failed or ended.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Ended {
+pub(super) enum ConnectionError {
     /// Nothing listens at the member's address.
     #[error(
         "connection refused; check that the member is running and that its [[member]] address is correct"
@@ -51,12 +51,12 @@ pub(super) enum Ended {
     Refused(#[from] Refusal),
 }
 
-impl From<io::Error> for Ended {
+impl From<io::Error> for ConnectionError {
     fn from(error: io::Error) -> Self {
         if let Some(refusal) = tls::refusal(&error) {
             return Self::Refused(refusal);
         }
-        if tls::refused_us(&error) {
+        if tls::is_rejection_by_peer(&error) {
             return Self::RefusedUs;
         }
         match error.kind() {
@@ -79,13 +79,13 @@ pub(super) fn set_options(stream: &TcpStream) -> io::Result<()> {
             .with_interval(second)
             .with_retries(1),
     )?;
-    socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX))
+    socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED_TIMEOUT))
 }
 
 /// Reads the next frame incrementally, and enforces the size limit for its type.
-pub(super) async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Received, Ended> {
+pub(super) async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Received, ConnectionError> {
     let mut length = [0; LENGTH_OCTETS];
-    exactly(stream, &mut length).await?;
+    read_exact_with_timeout(stream, &mut length).await?;
     let length = usize::try_from(u32::from_be_bytes(length)).unwrap_or(usize::MAX);
     if length == 0 {
         return Ok(Received::Beat);
@@ -94,34 +94,40 @@ pub(super) async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Receiv
         return Err(too_long(length));
     }
     let mut first = [0];
-    exactly(stream, &mut first).await?;
-    if length > frame::limit(first[0]) {
+    read_exact_with_timeout(stream, &mut first).await?;
+    if length > frame::max_length(first[0]) {
         return Err(too_long(length));
     }
-    let mut octets = Vec::with_capacity(length.min(READ_OCTETS));
+    let mut octets = Vec::with_capacity(length.min(READ_CHUNK_BYTES));
     octets.push(first[0]);
     while octets.len() < length {
-        let missing = (length - octets.len()).min(READ_OCTETS) as u64;
+        let missing = (length - octets.len()).min(READ_CHUNK_BYTES) as u64;
         let mut part = (&mut *stream).take(missing);
-        let read = timeout(SILENCE_MAX, part.read_buf(&mut octets)).await;
-        if read.map_err(|_| Ended::Silent)?? == 0 {
-            return Err(Ended::Closed);
+        let read = timeout(READ_TIMEOUT, part.read_buf(&mut octets)).await;
+        if read.map_err(|_| ConnectionError::Silent)?? == 0 {
+            return Err(ConnectionError::Closed);
         }
     }
     frame::decode(&octets).map_err(|error| Refusal::Protocol(error.to_string()).into())
 }
 
-async fn exactly(stream: &mut (impl AsyncRead + Unpin), octets: &mut [u8]) -> Result<(), Ended> {
-    let read = timeout(SILENCE_MAX, stream.read_exact(octets)).await;
-    read.map_err(|_| Ended::Silent)??;
+async fn read_exact_with_timeout(
+    stream: &mut (impl AsyncRead + Unpin),
+    octets: &mut [u8],
+) -> Result<(), ConnectionError> {
+    let read = timeout(READ_TIMEOUT, stream.read_exact(octets)).await;
+    read.map_err(|_| ConnectionError::Silent)??;
     Ok(())
 }
 
-fn too_long(length: usize) -> Ended {
+fn too_long(length: usize) -> ConnectionError {
     Refusal::Protocol(format!("a frame of {length} bytes is too long")).into()
 }
 
-pub(super) async fn write_hello(stream: &mut (impl AsyncWrite + Unpin), hello: &Hello) -> Result<(), Ended> {
+pub(super) async fn write_hello(
+    stream: &mut (impl AsyncWrite + Unpin),
+    hello: &Hello,
+) -> Result<(), ConnectionError> {
     let octets = frame::encode_hello(hello)
         .map_err(|error| Refusal::Protocol(format!("cannot encode the local Hello message: {error}")))?;
     stream.write_all(&octets).await?;
@@ -133,7 +139,7 @@ pub(super) async fn write_hello(stream: &mut (impl AsyncWrite + Unpin), hello: &
 pub(super) async fn read_hello(
     stream: &mut (impl AsyncRead + Unpin),
     certified: &Identity,
-) -> Result<Hello, Ended> {
+) -> Result<Hello, ConnectionError> {
     let refuse = |text: &str| Err(Refusal::Protocol(text.to_owned()).into());
     match read(stream).await? {
         Received::Hello(hello) if hello.node != certified.node => {
@@ -151,22 +157,22 @@ pub(super) async fn read_hello(
 
 /// The peer's certificate, followed by its intermediate certificates. It is never empty.
 #[derive(Clone, Debug)]
-pub(super) struct Shown(pub(super) Vec<CertificateDer<'static>>);
+pub(super) struct PeerCertificateChain(pub(super) Vec<CertificateDer<'static>>);
 
 /// Returns the peer's identity and certificate chain.
-pub(super) fn certified<Data>(
+pub(super) fn peer_identity<Data>(
     connection: &rustls::ConnectionCommon<Data>,
-) -> Result<(Identity, Shown), Ended> {
+) -> Result<(Identity, PeerCertificateChain), ConnectionError> {
     let shown = connection.peer_certificates().unwrap_or_default();
     let certificate = shown.first();
     let certificate =
         certificate.ok_or_else(|| Refusal::Certificate("the peer presented no certificate".to_owned()))?;
     let owned = shown.iter().map(|certificate| certificate.clone().into_owned());
-    Ok((Identity::of(certificate)?, Shown(owned.collect())))
+    Ok((Identity::of(certificate)?, PeerCertificateChain(owned.collect())))
 }
 
 /// Converts `address` to an IPv4-mapped address if it is IPv4 and `local` is IPv6.
-pub(super) fn reachable_from(local: SocketAddr, address: SocketAddr) -> SocketAddr {
+pub(super) fn map_to_local_family(local: SocketAddr, address: SocketAddr) -> SocketAddr {
     match (local, address) {
         (SocketAddr::V6(_), SocketAddr::V4(v4)) => {
             SocketAddr::new(v4.ip().to_ipv6_mapped().into(), v4.port())

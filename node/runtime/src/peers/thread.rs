@@ -12,10 +12,10 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::oneshot;
 
 use super::accept::Acceptor;
-use super::datagram::{Dropped, SEALED_OCTETS_MAX};
+use super::datagram::{DecryptError, SEALED_OCTETS_MAX};
 use super::dial::Dialler;
-use super::handle::{Member, Shared};
-use super::limits::REDIAL;
+use super::handle::{Member, TransportState};
+use super::limits::RECONNECT_BACKOFF;
 use super::{PeerEvents, StartError};
 
 const LOG_TARGET: &str = "holdfast::peers::thread";
@@ -41,7 +41,7 @@ impl Sockets {
 /// Starts the peers thread. It keeps a connection to each member from `to_dial` until that member is removed,
 /// and exits when the sender of `stop` is dropped.
 pub(super) fn start(
-    shared: Arc<Shared>,
+    shared: Arc<TransportState>,
     sockets: Sockets,
     events: Arc<dyn PeerEvents>,
     mut to_dial: UnboundedReceiver<Arc<Member>>,
@@ -50,7 +50,7 @@ pub(super) fn start(
     let acceptor = Arc::new(Acceptor {
         shared: shared.clone(),
         events: events.clone(),
-        room: Acceptor::room(),
+        room: Acceptor::handshake_slots(),
     });
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -68,13 +68,13 @@ pub(super) fn start(
                 let (shared, events) = (shared.clone(), events.clone());
                 async move {
                     while let Some(member) = to_dial.recv().await {
-                        dial(member, shared.clone(), events.clone());
+                        spawn_dialler(member, shared.clone(), events.clone());
                     }
                 }
             };
             tokio::spawn(dial);
-            tokio::spawn(keep("accept", move || acceptor.clone().run(tcp.clone())));
-            tokio::spawn(keep("datagrams", move || {
+            tokio::spawn(supervise("accept", move || acceptor.clone().run(tcp.clone())));
+            tokio::spawn(supervise("datagrams", move || {
                 receive(udp.clone(), shared.clone(), events.clone())
             }));
             // No value is ever sent. This completes when the sender is dropped.
@@ -88,21 +88,21 @@ pub(super) fn start(
         .map_err(StartError::Thread)
 }
 
-fn dial(member: Arc<Member>, shared: Arc<Shared>, events: Arc<dyn PeerEvents>) {
+fn spawn_dialler(member: Arc<Member>, shared: Arc<TransportState>, events: Arc<dyn PeerEvents>) {
     let dialler = Arc::new(Dialler {
         node: member.config.load().id,
         member,
         shared,
         events,
     });
-    tokio::spawn(keep("dial", move || {
+    tokio::spawn(supervise("dial", move || {
         let dialler = dialler.clone();
         async move { dialler.run().await }
     }));
 }
 
 /// Runs a task and restarts it after a panic, so that one faulty peer cannot cut off the others.
-async fn keep<F>(name: &'static str, task: impl Fn() -> F)
+async fn supervise<F>(name: &'static str, task: impl Fn() -> F)
 where
     F: Future<Output = ()> + Send + 'static,
 {
@@ -111,12 +111,16 @@ where
             return;
         }
         tracing::error!(target: LOG_TARGET, name, "a task of the peers thread panicked; restarting the task");
-        tokio::time::sleep(REDIAL.0).await;
+        tokio::time::sleep(RECONNECT_BACKOFF.0).await;
     }
 }
 
 /// Receives and decrypts datagrams forever.
-async fn receive(socket: Arc<tokio::net::UdpSocket>, shared: Arc<Shared>, events: Arc<dyn PeerEvents>) {
+async fn receive(
+    socket: Arc<tokio::net::UdpSocket>,
+    shared: Arc<TransportState>,
+    events: Arc<dyn PeerEvents>,
+) {
     // The extra byte reveals oversized datagrams.
     let mut buffer = [0; SEALED_OCTETS_MAX + 1];
     loop {
@@ -129,22 +133,26 @@ async fn receive(socket: Arc<tokio::net::UdpSocket>, shared: Arc<Shared>, events
             // This node's packet threads do not run yet, and the sender falls back to the TLS connection.
             continue;
         }
-        match shared.openers.open(&buffer[..length]) {
+        match shared.openers.decrypt(&buffer[..length]) {
             Ok((node, octets)) => {
                 shared.metrics.count(Counter::PeersDatagramsReceived);
                 events.on_datagram(node, octets);
             }
             Err(dropped) => {
                 let (counter, text) = match dropped {
-                    Dropped::Unknown => (
+                    DecryptError::Unknown => (
                         Counter::PeersDatagramsRefused,
                         "dropped a datagram that no connected member authenticated",
                     ),
-                    Dropped::Replayed => (Counter::PeersDatagramsReplayed, "dropped a duplicate datagram"),
+                    DecryptError::Replayed => {
+                        (Counter::PeersDatagramsReplayed, "dropped a duplicate datagram")
+                    }
                 };
-                shared
-                    .refusals
-                    .note_plain(&shared.metrics, counter, format_args!("{text} (from {address})"));
+                shared.refusals.record_message(
+                    &shared.metrics,
+                    counter,
+                    format_args!("{text} (from {address})"),
+                );
             }
         }
     }

@@ -20,7 +20,7 @@ use rustls::{
 use webpki::{EndEntityCert, KeyUsage};
 
 use super::refusal::Refusal;
-use super::revocation::Revoked;
+use super::revocation::RevocationList;
 
 /// The cluster and the node that a certificate names.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,12 +73,12 @@ pub(super) enum Role {
 }
 
 /// Verifies certificates against the cluster's CA.
-pub(super) struct Trust {
+pub(super) struct TrustStore {
     anchors: Vec<TrustAnchor<'static>>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl Trust {
+impl TrustStore {
     pub(super) fn new(anchors: Vec<TrustAnchor<'static>>) -> Self {
         let algorithms = ring::default_provider().signature_verification_algorithms;
         Self { anchors, algorithms }
@@ -86,7 +86,7 @@ impl Trust {
 
     /// Verifies a certificate's signature, validity period and key usage for `role`, and returns its
     /// identity.
-    pub(super) fn identify(
+    pub(super) fn verify(
         &self,
         certificate: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
@@ -124,29 +124,29 @@ impl Credentials {
     }
 }
 
-impl fmt::Debug for Trust {
+impl fmt::Debug for TrustStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Trust({} anchors)", self.anchors.len())
     }
 }
 
 /// The suffix of every error message that a wrong clock can cause.
-pub(super) const SYNCHRONIZE: &str = "synchronize the clocks with NTP";
+pub(super) const CLOCK_HINT: &str = "synchronize the clocks with NTP";
 
 fn explain(error: &webpki::Error) -> String {
     match error {
         webpki::Error::CertExpired { time, not_after } => {
-            let ago = rounded(time.as_secs().saturating_sub(not_after.as_secs()));
+            let ago = rough_duration(time.as_secs().saturating_sub(not_after.as_secs()));
             format!(
                 "the certificate or its CA certificate expired {ago} ago; issue new certificates or, if a \
-                 clock is wrong, {SYNCHRONIZE}"
+                 clock is wrong, {CLOCK_HINT}"
             )
         }
         webpki::Error::CertNotValidYet { time, not_before } => {
-            let ahead = rounded(not_before.as_secs().saturating_sub(time.as_secs()));
+            let ahead = rough_duration(not_before.as_secs().saturating_sub(time.as_secs()));
             format!(
                 "the certificate or its CA certificate is not valid yet: by this node's clock it becomes \
-                 valid in {ahead}; {SYNCHRONIZE}"
+                 valid in {ahead}; {CLOCK_HINT}"
             )
         }
         webpki::Error::UnknownIssuer | webpki::Error::InvalidSignatureForPublicKey => {
@@ -167,7 +167,7 @@ fn explain(error: &webpki::Error) -> String {
 }
 
 /// Formats a duration coarsely, so that the error text stays the same and is logged only once.
-fn rounded(seconds: u64) -> String {
+fn rough_duration(seconds: u64) -> String {
     match seconds {
         0..5_400 => "about an hour or less".to_owned(),
         5_400..172_800 => format!("{} hours", (seconds + 1_800) / 3_600),
@@ -177,17 +177,17 @@ fn rounded(seconds: u64) -> String {
 
 /// The identities that are acceptable for the peer of a connection.
 #[derive(Clone, Debug)]
-pub(super) struct Expected {
+pub(super) struct ExpectedPeer {
     /// This node's identity.
     pub(super) own: Identity,
     /// Ids of the other members.
     pub(super) members: Arc<[NodeId]>,
     /// The member that an outbound connection must reach.
     pub(super) dialled: Option<NodeId>,
-    pub(super) revoked: Arc<Revoked>,
+    pub(super) revoked: Arc<RevocationList>,
 }
 
-impl Expected {
+impl ExpectedPeer {
     fn check(&self, found: &Identity) -> Result<(), Refusal> {
         if found.cluster_id != self.own.cluster_id {
             return Err(Refusal::Cluster {
@@ -214,12 +214,12 @@ impl Expected {
 /// Verifies the peer's certificate during the handshake, so that a rejected peer gets a TLS alert.
 #[derive(Debug)]
 struct Verifier {
-    trust: Arc<Trust>,
-    expected: Expected,
+    trust: Arc<TrustStore>,
+    expected: ExpectedPeer,
 }
 
 impl Verifier {
-    fn judge(
+    fn verify_certificate(
         &self,
         certificate: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
@@ -227,7 +227,7 @@ impl Verifier {
         role: Role,
     ) -> Result<(), Error> {
         self.trust
-            .identify(certificate, intermediates, now, role)
+            .verify(certificate, intermediates, now, role)
             .and_then(|identity| {
                 self.expected.revoked.check(certificate, identity.node)?;
                 self.expected.check(&identity)
@@ -235,7 +235,7 @@ impl Verifier {
             .map_err(|refusal| CertificateError::Other(OtherError(Arc::new(refusal))).into())
     }
 
-    fn signature(
+    fn verify_signature(
         &self,
         message: &[u8],
         certificate: &CertificateDer<'_>,
@@ -254,7 +254,7 @@ impl ServerCertVerifier for Verifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.judge(end_entity, intermediates, now, Role::Acceptor)
+        self.verify_certificate(end_entity, intermediates, now, Role::Acceptor)
             .map(|()| ServerCertVerified::assertion())
     }
 
@@ -273,7 +273,7 @@ impl ServerCertVerifier for Verifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.signature(message, cert, dss)
+        self.verify_signature(message, cert, dss)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -292,7 +292,7 @@ impl ClientCertVerifier for Verifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.judge(end_entity, intermediates, now, Role::Dialler)
+        self.verify_certificate(end_entity, intermediates, now, Role::Dialler)
             .map(|()| ClientCertVerified::assertion())
     }
 
@@ -311,7 +311,7 @@ impl ClientCertVerifier for Verifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.signature(message, cert, dss)
+        self.verify_signature(message, cert, dss)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -322,7 +322,7 @@ impl ClientCertVerifier for Verifier {
 /// This node's certificate chain, private key and trusted CAs.
 #[derive(Debug)]
 pub(super) struct Credentials {
-    pub(super) trust: Arc<Trust>,
+    pub(super) trust: Arc<TrustStore>,
     pub(super) chain: Vec<CertificateDer<'static>>,
     /// The `Debug` output of this type omits the key.
     pub(super) key: PrivateKeyDer<'static>,
@@ -330,7 +330,7 @@ pub(super) struct Credentials {
 
 impl Credentials {
     /// Builds the TLS configuration for connecting to `expected.dialled`.
-    pub(super) fn dialler(&self, expected: Expected) -> Result<Arc<ClientConfig>, Error> {
+    pub(super) fn client_config(&self, expected: ExpectedPeer) -> Result<Arc<ClientConfig>, Error> {
         let mut config = ClientConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13])?
             .dangerous()
@@ -342,7 +342,7 @@ impl Credentials {
     }
 
     /// Builds the TLS configuration for inbound connections.
-    pub(super) fn acceptor(&self, expected: Expected) -> Result<Arc<ServerConfig>, Error> {
+    pub(super) fn server_config(&self, expected: ExpectedPeer) -> Result<Arc<ServerConfig>, Error> {
         let mut config = ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13])?
             .with_client_cert_verifier(self.verifier(expected))
@@ -351,7 +351,7 @@ impl Credentials {
         Ok(Arc::new(config))
     }
 
-    fn verifier(&self, expected: Expected) -> Arc<Verifier> {
+    fn verifier(&self, expected: ExpectedPeer) -> Arc<Verifier> {
         Arc::new(Verifier {
             trust: self.trust.clone(),
             expected,
@@ -392,7 +392,7 @@ pub(super) fn refusal(error: &std::io::Error) -> Option<Refusal> {
 }
 
 /// Whether the other end ended the handshake because of our certificate.
-pub(super) fn refused_us(error: &std::io::Error) -> bool {
+pub(super) fn is_rejection_by_peer(error: &std::io::Error) -> bool {
     let error = error.get_ref().and_then(|error| error.downcast_ref::<Error>());
     matches!(error, Some(Error::AlertReceived(_)))
 }
@@ -402,7 +402,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_identity_is_written_one_way() {
+    fn only_the_canonical_identity_uri_is_accepted() {
         let identity = Identity {
             cluster_id: "c-1".to_owned(),
             node: NodeId::new(7),

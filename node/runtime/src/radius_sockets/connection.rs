@@ -10,7 +10,7 @@ use tokio::net::UdpSocket;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-use super::{Arrival, server_name, tls, udp};
+use super::{SocketEvent, server_name, tls, udp};
 
 /// Packets that wait for a TLS stream; more are dropped.
 const STREAM_QUEUE: usize = 256;
@@ -33,7 +33,7 @@ impl RadiusConnection {
         settings: &EndpointSettings,
         key: (EndpointId, u16),
         number: u64,
-        arrivals: mpsc::Sender<Arrival>,
+        arrivals: mpsc::Sender<SocketEvent>,
     ) -> io::Result<Self> {
         let (sink, task) = match &settings.transport {
             Transport::Udp => {
@@ -44,8 +44,11 @@ impl RadiusConnection {
             Transport::Tls(files) => {
                 let (packets, queue) = mpsc::channel(STREAM_QUEUE);
                 let config = tls::config(files, settings.address).map_err(io::Error::other)?;
-                let name = server_name::asked_for(&tls::name(files, settings.address), settings.address);
-                let task = tls::carry(settings.address, config, name, queue, key, number, arrivals);
+                let name = server_name::handshake_name(
+                    &tls::expected_name(files, settings.address),
+                    settings.address,
+                );
+                let task = tls::run_connection(settings.address, config, name, queue, key, number, arrivals);
                 (PacketSink::Stream(packets), tokio::spawn(task))
             }
         };

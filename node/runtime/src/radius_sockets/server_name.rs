@@ -26,7 +26,7 @@ pub(super) struct Verifier {
 
 /// Returns the server name for the TLS handshake. If `name` is not a valid host name, returns the IP address;
 /// `name` is then only compared with the certificate.
-pub(super) fn asked_for(name: &str, address: SocketAddr) -> ServerName<'static> {
+pub(super) fn handshake_name(name: &str, address: SocketAddr) -> ServerName<'static> {
     ServerName::try_from(name.to_owned()).unwrap_or(ServerName::IpAddress(address.ip().into()))
 }
 

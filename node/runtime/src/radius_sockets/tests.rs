@@ -4,7 +4,7 @@ use std::net::UdpSocket;
 use std::sync::mpsc::{Receiver, channel};
 
 use holdfast_aaa::radius::client::{EndpointSettings, Purpose};
-use holdfast_aaa::radius::request::Content;
+use holdfast_aaa::radius::request::RequestContent;
 use holdfast_aaa::radius::{Builder, Code, Packet, verify_request};
 use holdfast_config::{Requirement, Secret, TlsSettings, Transport};
 
@@ -12,7 +12,7 @@ use super::*;
 
 const SECRET: &[u8] = b"s3cret";
 /// A timeout that no test should reach. No test asserts a duration.
-const LONG: Duration = Duration::from_secs(60);
+const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn settings(address: std::net::SocketAddr, transport: Transport) -> Settings {
     let endpoint = EndpointSettings {
@@ -25,7 +25,7 @@ fn settings(address: std::net::SocketAddr, transport: Transport) -> Settings {
         status_interval: None,
         timeout: Duration::from_millis(200),
         tries: 3,
-        dead_time: LONG,
+        dead_time: LONG_TIMEOUT,
         transport,
     };
     Settings {
@@ -34,15 +34,15 @@ fn settings(address: std::net::SocketAddr, transport: Transport) -> Settings {
     }
 }
 
-fn ask(radius: &Radius, token: u64, patience: Duration) -> Receiver<Answer> {
+fn send_request(radius: &RadiusHandle, token: u64, patience: Duration) -> Receiver<RadiusOutcome> {
     let mut packet = Builder::new(Code::ACCOUNTING_REQUEST, 0);
     packet.u32(40, 1).text(44, "session");
     let (sender, receiver) = channel();
-    let ask = Ask {
+    let ask = RadiusRequest {
         token,
         groups: vec!["main".into()],
         purpose: Purpose::Accounting,
-        content: Content::accounting(packet),
+        content: RequestContent::accounting(packet),
         patience,
         wanted: None,
         lac: None,
@@ -63,16 +63,19 @@ fn response(request: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn the_first_packet_of_a_new_socket_leaves() {
+fn first_packet_on_a_new_socket_is_sent() {
     let server = UdpSocket::bind("127.0.0.1:0").expect("a socket");
     let address = server.local_addr().expect("bound");
     let metrics = Arc::new(Metrics::default());
-    let radius = Radius::start(settings(address, Transport::Udp), metrics.clone()).expect("started");
-    let answer = ask(&radius, 1, LONG);
+    let radius = RadiusHandle::start(settings(address, Transport::Udp), metrics.clone()).expect("started");
+    let answer = send_request(&radius, 1, LONG_TIMEOUT);
     let mut buffer = [0; 4096];
     let (length, from) = server.recv_from(&mut buffer).expect("a request");
     server.send_to(&response(&buffer[..length]), from).expect("sent");
-    assert!(matches!(answer.recv_timeout(LONG), Ok(Answer::Reply { .. })));
+    assert!(matches!(
+        answer.recv_timeout(LONG_TIMEOUT),
+        Ok(RadiusOutcome::Reply { .. })
+    ));
     assert_eq!(metrics.get(Counter::RadiusNotSent), 0);
 }
 
@@ -80,8 +83,8 @@ fn the_first_packet_of_a_new_socket_leaves() {
 fn a_lost_request_is_sent_again_and_answered() {
     let server = UdpSocket::bind("127.0.0.1:0").expect("a socket");
     let address = server.local_addr().expect("bound");
-    let radius = Radius::start(settings(address, Transport::Udp), Arc::default()).expect("started");
-    let answer = ask(&radius, 1, LONG);
+    let radius = RadiusHandle::start(settings(address, Transport::Udp), Arc::default()).expect("started");
+    let answer = send_request(&radius, 1, LONG_TIMEOUT);
     let mut buffer = [0; 4096];
     let (first, _) = server.recv_from(&mut buffer).expect("a request");
     let lost = buffer[..first].to_vec();
@@ -91,7 +94,7 @@ fn a_lost_request_is_sent_again_and_answered() {
     let stranger = UdpSocket::bind("127.0.0.1:0").expect("a socket");
     stranger.send_to(&response(&lost), from).expect("sent");
     server.send_to(&response(&lost), from).expect("sent");
-    let Ok(Answer::Reply { group, octets, .. }) = answer.recv_timeout(LONG) else {
+    let Ok(RadiusOutcome::Reply { group, octets, .. }) = answer.recv_timeout(LONG_TIMEOUT) else {
         panic!("no reply")
     };
     assert_eq!(group, "main");
@@ -103,19 +106,22 @@ fn a_lost_request_is_sent_again_and_answered() {
 }
 
 #[test]
-fn nobody_answers() {
+fn request_fails_if_server_is_unresponsive_or_not_configured() {
     let server = UdpSocket::bind("127.0.0.1:0").expect("a socket");
     let address = server.local_addr().expect("bound");
     let metrics = Arc::new(Metrics::default());
-    let radius = Radius::start(settings(address, Transport::Udp), metrics.clone()).expect("started");
-    let answer = ask(&radius, 1, Duration::from_millis(500));
-    let heard = answer.recv_timeout(LONG);
-    assert!(matches!(heard, Ok(Answer::None(NoAnswer::Silence))), "{heard:?}");
+    let radius = RadiusHandle::start(settings(address, Transport::Udp), metrics.clone()).expect("started");
+    let answer = send_request(&radius, 1, Duration::from_millis(500));
+    let heard = answer.recv_timeout(LONG_TIMEOUT);
+    assert!(
+        matches!(heard, Ok(RadiusOutcome::None(RadiusFailure::Silence))),
+        "{heard:?}"
+    );
     assert_eq!(metrics.get(Counter::RadiusUnanswered), 1);
     radius.configure(Settings::default());
-    let heard = ask(&radius, 2, LONG).recv_timeout(LONG);
+    let heard = send_request(&radius, 2, LONG_TIMEOUT).recv_timeout(LONG_TIMEOUT);
     assert!(
-        matches!(heard, Ok(Answer::None(NoAnswer::NotAsked(_)))),
+        matches!(heard, Ok(RadiusOutcome::None(RadiusFailure::NotAsked(_)))),
         "{heard:?}"
     );
 }
@@ -183,25 +189,33 @@ fn tls_server(folder: &std::path::Path) -> (std::net::SocketAddr, TlsSettings) {
 }
 
 #[test]
-fn over_tls_and_again_after_the_stream_has_ended() {
+fn tls_client_reconnects_after_the_server_closes() {
     let folder = tempfile::tempdir().expect("a folder");
     let (address, files) = tls_server(folder.path());
-    let radius = Radius::start(settings(address, Transport::Tls(files)), Arc::default()).expect("started");
+    let radius =
+        RadiusHandle::start(settings(address, Transport::Tls(files)), Arc::default()).expect("started");
     for token in 1..=3 {
-        let heard = ask(&radius, token, LONG).recv_timeout(LONG);
-        assert!(matches!(heard, Ok(Answer::Reply { .. })), "{token}: {heard:?}");
+        let heard = send_request(&radius, token, LONG_TIMEOUT).recv_timeout(LONG_TIMEOUT);
+        assert!(
+            matches!(heard, Ok(RadiusOutcome::Reply { .. })),
+            "{token}: {heard:?}"
+        );
     }
 }
 
 #[test]
-fn a_server_with_another_name_is_told_nothing() {
+fn tls_request_fails_if_the_certificate_name_does_not_match() {
     let folder = tempfile::tempdir().expect("a folder");
     let (address, files) = tls_server(folder.path());
     let files = TlsSettings {
         server_name: Some("other.example".to_owned()),
         ..files
     };
-    let radius = Radius::start(settings(address, Transport::Tls(files)), Arc::default()).expect("started");
-    let heard = ask(&radius, 1, Duration::from_secs(2)).recv_timeout(LONG);
-    assert!(matches!(heard, Ok(Answer::None(NoAnswer::Silence))), "{heard:?}");
+    let radius =
+        RadiusHandle::start(settings(address, Transport::Tls(files)), Arc::default()).expect("started");
+    let heard = send_request(&radius, 1, Duration::from_secs(2)).recv_timeout(LONG_TIMEOUT);
+    assert!(
+        matches!(heard, Ok(RadiusOutcome::None(RadiusFailure::Silence))),
+        "{heard:?}"
+    );
 }

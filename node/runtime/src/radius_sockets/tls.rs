@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_aaa::radius::client::EndpointId;
-use holdfast_aaa::radius::packet::{HEADER, LONGEST};
+use holdfast_aaa::radius::packet::{HEADER, MAX_PACKET_LEN};
 use holdfast_config::TlsSettings;
 use holdfast_config::values::pem;
 use rustls::client::WebPkiServerVerifier;
@@ -21,7 +21,7 @@ use tokio::sync::mpsc;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use super::Arrival;
+use super::SocketEvent;
 use super::server_name::Verifier;
 
 /// Time limit for the TCP connect and the TLS handshake together.
@@ -29,7 +29,7 @@ const SETUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Idle time before the kernel sends TCP keepalives.
 const KEEPALIVE: Duration = Duration::from_secs(15);
 /// The connection is closed if sent data stays unacknowledged for this long.
-const UNACKNOWLEDGED: Duration = Duration::from_secs(5);
+const TCP_USER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Builds the configuration for mutual TLS. The server's certificate must be signed by the CA and match the
 /// server name.
@@ -50,7 +50,7 @@ pub fn config(files: &TlsSettings, address: SocketAddr) -> Result<Arc<ClientConf
     let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone());
     let verifier = Verifier {
         usual: usual.build().map_err(|error| wrong(&files.ca, &error))?,
-        name: name(files, address),
+        name: expected_name(files, address),
     };
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
@@ -63,20 +63,20 @@ pub fn config(files: &TlsSettings, address: SocketAddr) -> Result<Arc<ClientConf
 }
 
 /// Returns the configured server name, or else the server's IP address.
-pub(super) fn name(files: &TlsSettings, address: SocketAddr) -> String {
+pub(super) fn expected_name(files: &TlsSettings, address: SocketAddr) -> String {
     let name = files.server_name.clone();
     name.unwrap_or_else(|| address.ip().to_string())
 }
 
 /// Connects, and then relays packets in both directions until the stream or the `packets` channel closes.
-pub(super) async fn carry(
+pub(super) async fn run_connection(
     address: SocketAddr,
     config: Arc<ClientConfig>,
     name: ServerName<'static>,
     mut packets: mpsc::Receiver<Arc<[u8]>>,
     (endpoint, socket): (EndpointId, u16),
     connection: u64,
-    arrivals: mpsc::Sender<Arrival>,
+    arrivals: mpsc::Sender<SocketEvent>,
 ) {
     let connected = tokio::time::timeout(SETUP_TIMEOUT, connect(address, config, name)).await;
     let ended = match connected {
@@ -88,7 +88,7 @@ pub(super) async fn carry(
         Ok(()) => "the server closed the connection".to_owned(),
         Err(error) => error.to_string(),
     };
-    let ended = Arrival::Ended {
+    let ended = SocketEvent::Ended {
         endpoint,
         socket,
         connection,
@@ -112,7 +112,7 @@ async fn connect(
         .with_interval(KEEPALIVE / 3)
         .with_retries(3);
     socket.set_tcp_keepalive(&keepalive)?;
-    socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED))?;
+    socket.set_tcp_user_timeout(Some(TCP_USER_TIMEOUT))?;
     TlsConnector::from(config).connect(name, tcp).await
 }
 
@@ -120,7 +120,7 @@ async fn exchange(
     stream: TlsStream<TcpStream>,
     packets: &mut mpsc::Receiver<Arc<[u8]>>,
     place: (EndpointId, u16),
-    arrivals: &mpsc::Sender<Arrival>,
+    arrivals: &mpsc::Sender<SocketEvent>,
 ) -> io::Result<()> {
     let (mut reader, mut writer) = tokio::io::split(stream);
     let write = async {
@@ -133,7 +133,7 @@ async fn exchange(
     let read = async {
         while let Some(octets) = read_packet(&mut reader).await? {
             let (endpoint, socket) = place;
-            let reply = Arrival::Reply {
+            let reply = SocketEvent::Reply {
                 endpoint,
                 socket,
                 octets,
@@ -160,7 +160,7 @@ async fn read_packet(reader: &mut (impl tokio::io::AsyncRead + Unpin)) -> io::Re
         Err(error) => return Err(error),
     }
     let length = usize::from(u16::from_be_bytes([octets[2], octets[3]]));
-    if !(HEADER..=LONGEST).contains(&length) {
+    if !(HEADER..=MAX_PACKET_LEN).contains(&length) {
         return Err(io::Error::other(format!(
             "received a RADIUS packet with an invalid length of {length} octets"
         )));

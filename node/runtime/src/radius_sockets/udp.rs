@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_aaa::radius::client::EndpointId;
-use holdfast_aaa::radius::packet::LONGEST;
+use holdfast_aaa::radius::packet::MAX_PACKET_LEN;
 use tokio::net::UdpSocket;
 use tokio::sync::mpsc;
 
-use super::Arrival;
+use super::SocketEvent;
 
 /// Opens a socket for `server` on an unpredictable port. The kernel selects the source address for each
 /// packet from the current route.
@@ -30,17 +30,17 @@ pub(super) async fn receive(
     socket: Arc<UdpSocket>,
     server: SocketAddr,
     (endpoint, id): (EndpointId, u16),
-    arrivals: mpsc::Sender<Arrival>,
+    arrivals: mpsc::Sender<SocketEvent>,
 ) {
     // One octet more than the longest RADIUS packet. A datagram that fills the buffer was truncated and fails
     // to parse.
-    let mut buffer = [0; LONGEST + 1];
+    let mut buffer = [0; MAX_PACKET_LEN + 1];
     loop {
         match socket.recv_from(&mut buffer).await {
             Ok((_, from)) if (from.ip(), from.port()) != (server.ip(), server.port()) => {}
             Ok((length, _)) => {
                 let octets = buffer[..length].to_vec();
-                let reply = Arrival::Reply {
+                let reply = SocketEvent::Reply {
                     endpoint,
                     socket: id,
                     octets,

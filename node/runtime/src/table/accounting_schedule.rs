@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU32, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use holdfast_aaa::accounting::interim::{Interims, Session};
+use holdfast_aaa::accounting::interim::{InterimScheduler, ScheduleParams};
 use holdfast_cluster::records::{AccountingKind, SessionRow};
 use holdfast_cluster::{Effect, Table, panics};
 use holdfast_protocol::SessionIds;
@@ -16,8 +16,8 @@ use super::stop_times::StopTimes;
 
 /// The accounting state that the table thread derives from applied changes.
 #[derive(Debug, Default)]
-pub struct AccountingNotes {
-    interims: Mutex<Interims>,
+pub struct AccountingSchedule {
+    interims: Mutex<InterimScheduler>,
     /// The default interim interval in seconds, or 0 for none.
     interval_s: AtomicU32,
     closed_before: AtomicU64,
@@ -32,11 +32,11 @@ pub struct AccountingNotes {
 }
 
 /// The Stops among this many recent records are remembered. The map is pruned at twice this size.
-const STOPS: u64 = 32_768;
+const RECENT_STOPS: u64 = 32_768;
 
-impl AccountingNotes {
+impl AccountingSchedule {
     /// Updates the state after a change of the table.
-    pub(super) fn follow(&self, table: &Table, effect: &Effect) {
+    pub(super) fn apply_effect(&self, table: &Table, effect: &Effect) {
         match effect {
             Effect::SessionChanged {
                 tunnel,
@@ -44,10 +44,10 @@ impl AccountingNotes {
                 row,
                 after_open: true,
                 ..
-            } => put(&mut self.interims(), table.now_ms(), (*tunnel, *session), row),
+            } => schedule_session(&mut self.interims(), table.now_ms(), (*tunnel, *session), row),
             Effect::SessionRemoved { tunnel, session, .. } => self.interims().remove((*tunnel, *session)),
             Effect::AccountingOwed { sequence } => {
-                self.note_stop(table, *sequence);
+                self.record_stop(table, *sequence);
                 self.followed_before.store(sequence + 1, Relaxed);
                 self.news.notify_one();
             }
@@ -61,7 +61,7 @@ impl AccountingNotes {
         }
     }
 
-    fn note_stop(&self, table: &Table, sequence: u64) {
+    fn record_stop(&self, table: &Table, sequence: u64) {
         let owed = table.owed(sequence);
         let Some(owed) = owed.filter(|owed| owed.kind == AccountingKind::Stop) else {
             return;
@@ -69,8 +69,8 @@ impl AccountingNotes {
         let Some(session) = owed.session.id() else { return };
         let mut stops = self.stops.lock().unwrap_or_else(PoisonError::into_inner);
         stops.insert((owed.tunnel, session), sequence);
-        if stops.len() as u64 > 2 * STOPS {
-            stops.retain(|_, number| *number + STOPS > sequence);
+        if stops.len() as u64 > 2 * RECENT_STOPS {
+            stops.retain(|_, number| *number + RECENT_STOPS > sequence);
         }
     }
 
@@ -95,7 +95,7 @@ impl AccountingNotes {
         for (tunnel, found) in table.tunnels() {
             panics::note_rebuild(Some(tunnel));
             for (session, row) in found.sessions().filter(|(_, row)| row.is_open()) {
-                put(&mut interims, table.now_ms(), (tunnel, session), row);
+                schedule_session(&mut interims, table.now_ms(), (tunnel, session), row);
                 interims.note_reported((tunnel, session), before.reported_ms((tunnel, session)));
             }
         }
@@ -109,21 +109,21 @@ impl AccountingNotes {
 
     /// Returns the sequence number below which this node has processed the effects of all records. The table
     /// may already have later records, because the effects of a large entry take several rounds.
-    pub fn followed_before(&self) -> u64 {
+    pub fn processed_before(&self) -> u64 {
         self.followed_before.load(Relaxed)
     }
 
-    /// See [`Interims::note_reported`].
+    /// See [`InterimScheduler::note_reported`].
     pub fn note_reported(&self, session: SessionIds, elapsed_ms: u64) {
         self.interims().note_reported(session, elapsed_ms);
     }
 
-    /// See [`Interims::reported_ms`].
+    /// See [`InterimScheduler::reported_ms`].
     pub fn reported_ms(&self, session: SessionIds) -> u64 {
         self.interims().reported_ms(session)
     }
 
-    /// See [`Interims::retry`].
+    /// See [`InterimScheduler::retry`].
     pub fn retry(&self, session: SessionIds, at_ms: u64) {
         self.interims().retry(session, at_ms);
     }
@@ -153,15 +153,15 @@ impl AccountingNotes {
         self.lost.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn interims(&self) -> MutexGuard<'_, Interims> {
+    fn interims(&self) -> MutexGuard<'_, InterimScheduler> {
         // Poisoning is harmless: an interrupted change at worst leaves one session out of the schedule.
         self.interims.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn put(interims: &mut Interims, now_ms: u64, ids: SessionIds, row: &SessionRow) {
+fn schedule_session(interims: &mut InterimScheduler, now_ms: u64, ids: SessionIds, row: &SessionRow) {
     let Some(ppp) = &row.ppp else { return };
-    let session = Session {
+    let session = ScheduleParams {
         name: &row.acct_session_id,
         opened_ms: ppp.opened_table_ms(),
         interval_s: ppp.interim_interval,

@@ -16,15 +16,15 @@ pub const WAITING_MAX: usize = 131_072;
 
 /// An event for the writer of the call history.
 #[derive(Debug)]
-pub enum Event {
+pub enum HistoryEvent {
     /// A subscriber has come online. It takes this queue so that it stays in order with the ends of sessions.
     Online(SessionIds, Arc<SessionRow>),
     /// A session has left the table.
-    Over(Over),
+    Over(EndedCall),
     /// A tunnel or a call was refused before it had a row.
-    TurnedAway(Box<TurnedAway>),
+    TurnedAway(Box<RefusedSetup>),
     /// A call was refused. The row has the line attributes from its request.
-    CallRefused(Box<TurnedAway>, Box<SessionRow>),
+    CallRefused(Box<RefusedSetup>, Box<SessionRow>),
     /// The encoded record of a refusal on another member.
     Told(Vec<u8>),
     /// Delete all records of this user, as requested on this node or on another member.
@@ -37,7 +37,7 @@ pub enum Event {
 
 /// A session that has been removed from the table.
 #[derive(Debug)]
-pub struct Over {
+pub struct EndedCall {
     pub tunnel: TunnelId,
     /// The LAC's address and Host Name.
     pub lac: Option<(SocketAddr, Arc<[u8]>)>,
@@ -55,7 +55,7 @@ pub struct Over {
 
 /// A tunnel or a call that was refused.
 #[derive(Debug)]
-pub struct TurnedAway {
+pub struct RefusedSetup {
     pub lac: SocketAddr,
     /// The Host Name that the LAC sent.
     pub host_name: Vec<u8>,
@@ -66,14 +66,14 @@ pub struct TurnedAway {
 
 /// The queue of call history events. Events beyond [`WAITING_MAX`] are dropped and counted.
 #[derive(Debug)]
-pub struct CallsOver {
-    sender: mpsc::Sender<Event>,
-    receiver: Mutex<Option<mpsc::Receiver<Event>>>,
+pub struct HistoryQueue {
+    sender: mpsc::Sender<HistoryEvent>,
+    receiver: Mutex<Option<mpsc::Receiver<HistoryEvent>>>,
     wants_logins: AtomicBool,
     missed_logins: AtomicU64,
 }
 
-impl Default for CallsOver {
+impl Default for HistoryQueue {
     fn default() -> Self {
         let (sender, receiver) = mpsc::channel(WAITING_MAX);
         Self {
@@ -85,9 +85,9 @@ impl Default for CallsOver {
     }
 }
 
-impl CallsOver {
+impl HistoryQueue {
     /// Queues an event without blocking.
-    pub fn note(&self, metrics: &Metrics, event: Event) {
+    pub fn note(&self, metrics: &Metrics, event: HistoryEvent) {
         if self.sender.try_send(event).is_err() {
             metrics.count(Counter::HistoryDropped);
         }
@@ -103,7 +103,7 @@ impl CallsOver {
         match () {
             () if !self.wants_logins.load(Relaxed) => {}
             () if self.sender.capacity() < WAITING_MAX / 2 => _ = self.missed_logins.fetch_add(1, Relaxed),
-            () => self.note(metrics, Event::Online(ids, row.clone())),
+            () => self.note(metrics, HistoryEvent::Online(ids, row.clone())),
         }
     }
 
@@ -116,11 +116,11 @@ impl CallsOver {
     /// thread.
     pub fn stop(&self) {
         // This fails only if the writer has already exited.
-        let _ = self.sender.blocking_send(Event::Stop);
+        let _ = self.sender.blocking_send(HistoryEvent::Stop);
     }
 
     /// Takes the queue's receiver. Later calls return `None`.
-    pub fn take(&self) -> Option<mpsc::Receiver<Event>> {
+    pub fn take(&self) -> Option<mpsc::Receiver<HistoryEvent>> {
         self.receiver
             .lock()
             .expect("nothing panics with it locked")

@@ -26,19 +26,19 @@ use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::{Group, TunnelId};
 use holdfast_telemetry::metrics::{Counter, Limit, Metrics};
 
-use super::ended_calls::{Event, Over};
+use super::ended_calls::{EndedCall, HistoryEvent};
 use super::forwarding::Forwarding;
-use super::thread::handle::{Query, ReplyTo, Request, TableEnd};
+use super::thread::handle::{Query, ReplyTo, Request, TableReceiver};
 use super::thread::published::Published;
 use crate::members::ClusterView;
-use crate::messages::{Image, ShardInput, ShardSender, TunnelOrder};
+use crate::messages::{ShardInput, ShardSender, TunnelCommand, TunnelSnapshot};
 
 const LOG_TARGET: &str = "holdfast::table::thread";
 
 /// The replica of the session table, and everything that is derived from it.
 pub struct TableEngine {
     replica: Replica,
-    deferred: VecDeque<Deferred>,
+    deferred: VecDeque<DeferredRequest>,
     has_ended: bool,
     /// The last log entry whose effects have all been dispatched. The table can be one entry ahead.
     handed_out: u64,
@@ -68,7 +68,7 @@ pub enum Step {
 }
 
 /// A request that waits for the proposals that came before it.
-struct Deferred {
+struct DeferredRequest {
     /// The token of the first proposal that came after it.
     before: u64,
     /// `None` ends the engine.
@@ -85,8 +85,13 @@ impl std::fmt::Debug for TableEngine {
 
 impl TableEngine {
     /// Creates the engine. `forwarding` must have been built from the replica's table.
-    pub fn new(end: &TableEnd, replica: Replica, forwarding: Forwarding, shards: Vec<ShardSender>) -> Self {
-        end.published.adopt(replica.table());
+    pub fn new(
+        end: &TableReceiver,
+        replica: Replica,
+        forwarding: Forwarding,
+        shards: Vec<ShardSender>,
+    ) -> Self {
+        end.published.init_from(replica.table());
         end.published.accounting.rebuild(replica.table());
         Self {
             handed_out: replica.table().applied(),
@@ -139,7 +144,7 @@ impl TableEngine {
     /// Takes a request from the queue.
     pub fn handle_input(&mut self, request: Request) {
         let before = self.next_token;
-        let mut defer = |query| self.deferred.push_back(Deferred { before, query });
+        let mut defer = |query| self.deferred.push_back(DeferredRequest { before, query });
         match request {
             Request::Query(query) => defer(Some(query)),
             Request::Stop => defer(None),
@@ -169,7 +174,7 @@ impl TableEngine {
             }
             // An identical proposal is pending, and will get the result.
             Err(ProposeError::Repeated) => self.metrics.count(Counter::ProposalsRepeated),
-            Err(ProposeError::Full | ProposeError::TooLarge { .. }) => self.never_judged(reply),
+            Err(ProposeError::Full | ProposeError::TooLarge { .. }) => self.on_proposal_dropped(reply),
         }
     }
 
@@ -178,7 +183,7 @@ impl TableEngine {
     /// # Errors
     /// An entry cannot be applied. The node must stop.
     pub fn step(&mut self, now: Duration) -> Result<Step, ReplicaError> {
-        self.begin_numbers();
+        self.start_sequencing();
         if let Some(output) = self.replica.poll_output() {
             self.on_output(now, &output);
             return Ok(Step::Output(output));
@@ -189,7 +194,7 @@ impl TableEngine {
         for node in self.replica.take_fenced() {
             self.forwarding.note_fenced(node);
         }
-        if self.forwarding.settle_netmasks(self.replica.table()) {
+        if self.forwarding.update_netmask_routes(self.replica.table()) {
             return Ok(Step::Progress);
         }
         Ok(match self.answer_next() || self.replica.apply_next()? {
@@ -239,21 +244,21 @@ impl TableEngine {
         true
     }
 
-    fn never_judged(&mut self, reply: ReplyTo) {
+    fn on_proposal_dropped(&mut self, reply: ReplyTo) {
         self.metrics.count(Counter::ProposalsDropped);
         match reply {
             ReplyTo::Birth {
                 tunnel,
                 key: Some(key),
             } => self.forwarding.claim_judged(&key, tunnel, false),
-            ReplyTo::Assign(from) => self.on_assign_judged(from),
+            ReplyTo::Assign(from) => self.on_assign_decided(from),
             _ => {}
         }
     }
 
     /// This process assigns sequence numbers for its groups only after its Take is applied. Until then, the log may
     /// still bring sequence numbers that an earlier process of this node has reserved and used.
-    fn begin_numbers(&mut self) {
+    fn start_sequencing(&mut self) {
         if self.numbers || !self.published.bearing.load(Relaxed) {
             return;
         }
@@ -270,15 +275,15 @@ impl TableEngine {
                 self.on_effect(now, effect);
                 panics::note_done();
             }
-            Output::Verdict { token, verdict } => self.on_verdict(*token, verdict),
+            Output::Verdict { token, verdict } => self.on_proposal_result(*token, verdict),
             Output::Unanswered { token } => {
                 if let Some(reply) = self.replies.remove(token) {
-                    self.never_judged(reply);
+                    self.on_proposal_dropped(reply);
                 }
             }
             Output::Members(members) => {
                 let [voters, learners] =
-                    [&members.voters, &members.learners].map(|nodes| super::listed(nodes));
+                    [&members.voters, &members.learners].map(|nodes| super::format_node_ids(nodes));
                 tracing::info!(target: LOG_TARGET, voters, learners, "cluster membership changed");
             }
             Output::SnapshotTaken { index } => {
@@ -329,7 +334,7 @@ impl TableEngine {
             if reserve {
                 self.metrics.count(Counter::DiskFull);
             }
-            log_reserve(reserve);
+            log_disk_reserve(reserve);
         }
     }
 
@@ -340,24 +345,26 @@ impl TableEngine {
         if *effect == Effect::TableReplaced {
             self.on_table_replaced(now);
         }
-        self.tell_other_end(effect);
+        self.notify_other_leg(effect);
         self.note_stop_time(effect);
         let created = self.created_tunnel(effect);
-        self.forwarding.follow(now, effect, self.replica.table());
+        self.forwarding.check_and_apply(now, effect, self.replica.table());
         // The proposal's result cannot start the actor, because it never arrives if the commit outlasts the
         // replica's timeout.
         if let Some(tunnel) = created.filter(|_| self.published.bearing.load(Relaxed)) {
-            self.bear(tunnel);
+            self.restore_tunnel(tunnel);
         }
         self.drop_stale_tunnels();
-        self.published.accounting.follow(self.replica.table(), effect);
+        self.published
+            .accounting
+            .apply_effect(self.replica.table(), effect);
         if let Effect::SessionRemoved {
             tunnel, row, reason, ..
         } = effect
         {
             self.metrics.count(Counter::SessionsClosed);
             if SessionKind::of(row).is_listed() {
-                self.note_over(*tunnel, row, reason.clone());
+                self.record_ended_call(*tunnel, row, reason.clone());
             }
         }
         if let Effect::SessionChanged {
@@ -375,7 +382,7 @@ impl TableEngine {
         if let Effect::SessionReplaced { tunnel, session, row } = effect {
             self.metrics.count(Counter::SessionsReplaced);
             let reason = reason::of(Why::Replaced, "");
-            self.note_over(*tunnel, row, Some(Arc::new(reason)));
+            self.record_ended_call(*tunnel, row, Some(Arc::new(reason)));
             let input = ShardInput::Replaced {
                 tunnel: *tunnel,
                 session: *session,
@@ -408,7 +415,7 @@ impl TableEngine {
         };
         let (table, published) = (self.replica.table(), &self.published);
         // The tick that reveals an outage may be in the same log entry.
-        published.ride_through.follow(table);
+        published.ride_through.detect_outage(table);
         if let Some(audit) = published
             .ride_through
             .audit_of(table, *tunnel)
@@ -420,14 +427,14 @@ impl TableEngine {
             published
                 .accounting
                 .stop_times
-                .note(&row.acct_session_id, audit, reported_ms, heard);
+                .record_removal(&row.acct_session_id, audit, reported_ms, heard);
         }
     }
 
-    fn note_over(&self, tunnel: TunnelId, row: &Arc<SessionRow>, reason: Option<Arc<Reason>>) {
+    fn record_ended_call(&self, tunnel: TunnelId, row: &Arc<SessionRow>, reason: Option<Arc<Reason>>) {
         let table = self.replica.table();
         let lac = self.forwarding.directory().tunnel(tunnel);
-        let over = Over {
+        let over = EndedCall {
             tunnel,
             lac: lac.map(|lac| (lac.peer, lac.host_name)),
             row: self.forwarding.directory().netmasks().effective(row),
@@ -436,7 +443,9 @@ impl TableEngine {
             elapsed_ms: table.elapsed_ms(),
             unix_s: table.unix_s(),
         };
-        self.published.calls_over.note(&self.metrics, Event::Over(over));
+        self.published
+            .calls_over
+            .note(&self.metrics, HistoryEvent::Over(over));
     }
 
     /// The group's actors on this node stop silently. If this node is the new owner, it restores them from their rows.
@@ -462,7 +471,7 @@ impl TableEngine {
             for (tunnel, _) in self.replica.table().tunnels_of(group) {
                 match is_epoch_used {
                     true => self.shard_of(tunnel).send(ShardInput::Reclaim { tunnel }),
-                    false => self.bear(tunnel),
+                    false => self.restore_tunnel(tunnel),
                 }
             }
         }
@@ -481,7 +490,7 @@ impl TableEngine {
                 self.metrics.count(Counter::TunnelsReplaced);
                 self.shard_of(stale).send(ShardInput::Tunnel {
                     tunnel: stale,
-                    order: TunnelOrder::Abandon,
+                    order: TunnelCommand::Abandon,
                 });
             }
         }
@@ -498,11 +507,13 @@ impl TableEngine {
 
     /// The rows from which a tunnel of this node is restored. `None` also if the table, which is ahead of the published
     /// state, has already reassigned the tunnel's group.
-    fn image(&self, tunnel: TunnelId) -> Option<Box<Image>> {
+    fn tunnel_snapshot(&self, tunnel: TunnelId) -> Option<Box<TunnelSnapshot>> {
         let group = tunnel.group();
         let Ownership { owner, epoch, .. } = self.replica.table().ownership(group);
         let is_ours = owner == self.published.me && self.published.own_epoch(group) == Some(epoch);
-        let image = is_ours.then(|| Image::of(self.replica.table(), tunnel)).flatten();
+        let image = is_ours
+            .then(|| TunnelSnapshot::of(self.replica.table(), tunnel))
+            .flatten();
         image.map(Box::new)
     }
 
@@ -510,8 +521,8 @@ impl TableEngine {
         &self.shards[tunnel.shard(self.shards.len())]
     }
 
-    fn bear(&self, tunnel: TunnelId) {
-        let image = self.image(tunnel);
+    fn restore_tunnel(&self, tunnel: TunnelId) {
+        let image = self.tunnel_snapshot(tunnel);
         if image.is_none() {
             return;
         }
@@ -522,11 +533,11 @@ impl TableEngine {
         });
     }
 
-    fn on_assign_judged(&mut self, from: NodeId) {
+    fn on_assign_decided(&mut self, from: NodeId) {
         self.decided_assigns.push((from, self.replica.table().applied()));
     }
 
-    fn on_verdict(&mut self, token: u64, verdict: &Verdict) {
+    fn on_proposal_result(&mut self, token: u64, verdict: &Verdict) {
         let Some(reply) = self.replies.remove(&token) else {
             return;
         };
@@ -547,7 +558,7 @@ impl TableEngine {
                 let _ = waiter.send(verdict.clone());
                 return;
             }
-            ReplyTo::Assign(from) => return self.on_assign_judged(from),
+            ReplyTo::Assign(from) => return self.on_assign_decided(from),
             ReplyTo::Nobody => return,
             ReplyTo::Change {
                 tunnel,
@@ -571,7 +582,7 @@ impl TableEngine {
                         return;
                     }
                 }
-                let image = self.image(tunnel).filter(|_| refusal.is_none());
+                let image = self.tunnel_snapshot(tunnel).filter(|_| refusal.is_none());
                 (
                     tunnel,
                     ShardInput::Birth {
@@ -586,7 +597,7 @@ impl TableEngine {
     }
 }
 
-fn log_reserve(in_use: bool) {
+fn log_disk_reserve(in_use: bool) {
     if in_use {
         tracing::error!(
             target: LOG_TARGET,

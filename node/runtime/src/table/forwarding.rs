@@ -21,7 +21,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use holdfast_aaa::prefixes::{Pair, of_row};
+use holdfast_aaa::prefixes::{SessionPrefixes, prefixes_of_row};
 use holdfast_aaa::{Filters, Pools, Prefixes};
 use holdfast_cluster::records::{Reason, SessionRow, TunnelRow, TunnelState};
 use holdfast_cluster::{Effect, Initiator};
@@ -31,7 +31,9 @@ use holdfast_dataplane::ledger::Ledger;
 use holdfast_dataplane::rate::Limits;
 use holdfast_dataplane::sequence::SendSequence;
 use holdfast_dataplane::table::NO_FILTERS;
-use holdfast_dataplane::{Encapsulation, Magics, SessionEntry, SessionShared, TableUpdate, TunnelEntry};
+use holdfast_dataplane::{
+    Encapsulation, MagicNumbers, SessionEntry, SessionShared, TableUpdate, TunnelEntry,
+};
 use holdfast_lns::admission::Admission;
 use holdfast_lns::admission::sccrq_duplicates::PeerKey;
 use holdfast_lns::rows::session_kind::SessionKind;
@@ -46,11 +48,11 @@ use holdfast_telemetry::names;
 
 use super::indexes::directory::{Directory, SessionFacts};
 use super::site_status::LastEnd;
-use dns_servers::NameServers;
-use filter_sets::{Combination, Combinations};
+use dns_servers::DnsServerLists;
+use filter_sets::{FilterCombination, FilterCombinations};
 use packet_path::PacketPath;
-use route_sync::{PoolNetworks, Reach};
-use trunk_ownership::Holders;
+use route_sync::{PoolNetworks, RouteSync};
+use trunk_ownership::TrunkOwnership;
 
 /// The rate limits of a session.
 pub fn limits(row: &SessionRow) -> Limits {
@@ -68,7 +70,7 @@ pub fn limits(row: &SessionRow) -> Limits {
 /// The table thread fails on a poisoned lock, because the pool may be half changed. Other threads ignore the
 /// poison, because they keep running on a frozen node.
 #[derive(Clone, Debug)]
-pub struct Stocks {
+pub struct AddressPools {
     /// The IPv4 address pools.
     pub pools: Arc<Mutex<Pools>>,
     /// The IPv6 prefix pools.
@@ -82,13 +84,13 @@ pub struct Forwarding {
     packets: Box<dyn PacketPath>,
     directory: Arc<Directory>,
     admission: Arc<Mutex<Admission>>,
-    stocks: Stocks,
+    stocks: AddressPools,
     config: Arc<ArcSwap<Config>>,
     ledger: Option<(Arc<Ledger>, Arc<Metrics>)>,
     /// The kernel routes and the BGP announcements.
-    reach: Reach,
-    combinations: Combinations,
-    name_servers: NameServers,
+    reach: RouteSync,
+    combinations: FilterCombinations,
+    name_servers: DnsServerLists,
     /// The table's applied log index at the last update.
     applied: u64,
     /// The time of the last update, since boot.
@@ -99,7 +101,7 @@ pub struct Forwarding {
     numbered: [bool; 256],
     /// The sequenced sessions of all groups.
     sequenced: BTreeMap<SessionIds, Arc<SessionShared>>,
-    holders: Holders,
+    holders: TrunkOwnership,
     /// See [`Self::take_undecodable`].
     undecodable: u64,
 }
@@ -110,12 +112,12 @@ impl Forwarding {
         packets: Box<dyn PacketPath>,
         directory: Arc<Directory>,
         admission: Arc<Mutex<Admission>>,
-        stocks: Stocks,
+        stocks: AddressPools,
         config: Arc<ArcSwap<Config>>,
-        reach: Reach,
-        combinations: Combinations,
+        reach: RouteSync,
+        combinations: FilterCombinations,
     ) -> Self {
-        let holders = Holders::new(config.load().node.id);
+        let holders = TrunkOwnership::new(config.load().node.id);
         Self {
             holders,
             packets,
@@ -126,7 +128,7 @@ impl Forwarding {
             ledger: None,
             reach,
             combinations,
-            name_servers: NameServers::default(),
+            name_servers: DnsServerLists::default(),
             undecodable: 0,
             applied: 0,
             now: Duration::ZERO,
@@ -208,7 +210,7 @@ impl Forwarding {
         (self.now, self.applied) = (now, applied);
         match effect {
             Effect::TunnelChanged { tunnel, row } if self.directory.is_unchanged(*tunnel, row) => {
-                self.directory.note_progress(*tunnel, row)
+                self.directory.update_sequence_numbers(*tunnel, row)
             }
             Effect::TunnelChanged { tunnel, row } => self.put_tunnel(*tunnel, row),
             Effect::TunnelRemoved { tunnel, free_from_ms } => self.remove_tunnel(*tunnel, *free_from_ms),
@@ -221,14 +223,14 @@ impl Forwarding {
                 row,
                 reason,
             } => {
-                self.note_line_over((*tunnel, *session), row, reason.as_ref());
+                self.record_site_session_end((*tunnel, *session), row, reason.as_ref());
                 self.directory
                     .circuits()
                     .remove((*tunnel, *session), row, reason.clone());
                 self.remove_session(*tunnel, *session);
                 if let Some((caller, _)) = SessionKind::of(row).caller() {
                     self.directory.passes().remove((*tunnel, *session), row);
-                    if self.directory.remove_onward(caller, (*tunnel, *session)) {
+                    if self.directory.remove_outbound_leg(caller, (*tunnel, *session)) {
                         self.packets.update(TableUpdate::Onward(caller, None));
                     }
                 }
@@ -255,15 +257,18 @@ impl Forwarding {
         self.change_holders(|holders, applied| holders.remove(applied, ids));
         let facts = self.directory.remove_session(ids);
         if let Some(facts) = &facts {
-            self.follow_netmask(ids, Some(&facts.row), None);
-            self.directory.depart(facts, self.applied);
+            self.track_netmask(ids, Some(&facts.row), None);
+            self.directory.retain_ended_counters(facts, self.applied);
             if let Some(lac) = self.directory.tunnel(tunnel) {
-                self.directory.ended().note(lac, facts);
+                self.directory.ended().push(lac, facts);
             }
         }
-        let had = facts.as_ref().map(|facts| of_row(&facts.row)).unwrap_or_default();
-        self.settle_prefixes(ids, had, Pair::default(), b"");
-        self.settle_filters(facts.as_ref().map(|facts| &*facts.row), None);
+        let had = facts
+            .as_ref()
+            .map(|facts| prefixes_of_row(&facts.row))
+            .unwrap_or_default();
+        self.update_prefixes(ids, had, SessionPrefixes::default(), b"");
+        self.update_filters(facts.as_ref().map(|facts| &*facts.row), None);
         let held = facts.and_then(|facts| facts.address);
         if let Some(address) = held {
             let mut pools = self
@@ -283,7 +288,7 @@ impl Forwarding {
             return;
         };
         if facts.is_v3 {
-            self.follow_carrier(tunnel, row, &facts, before);
+            self.update_v3_tunnel(tunnel, row, &facts, before);
         }
         let is_up = before == Some(TunnelState::HalfOpen) && row.state() == TunnelState::Established;
         // The row of an outbound tunnel now has the remote LNS's port and tunnel ID, if that LNS has
@@ -292,7 +297,7 @@ impl Forwarding {
             && before == Some(TunnelState::HalfOpen)
             && row.state() != TunnelState::HalfOpen;
         if is_settled && !is_up {
-            self.note_not_reached(row, facts.peer);
+            self.record_site_tunnel_failure(row, facts.peer);
         }
         if row.initiator() == Initiator::Peer {
             self.count_half_open(before, row.state(), facts.peer.ip());
@@ -347,7 +352,7 @@ impl Forwarding {
 
     fn put_session(&mut self, tunnel: TunnelId, session: SessionId, row: &Arc<SessionRow>) {
         let ids = (tunnel, session);
-        self.follow_call(ids, row);
+        self.update_outbound_leg(ids, row);
         let is_served = self.directory.undecodable().serves(ids);
         match is_served {
             true => self.put_circuit(ids, row),
@@ -370,7 +375,7 @@ impl Forwarding {
             SessionKind::Terminated | SessionKind::Ethernet => {}
             // `join` pairs the legs once the packet threads know both.
             SessionKind::Switched(_) => {}
-            SessionKind::Site(_) => shared.set_line(rows::ends(row)),
+            SessionKind::Site(_) => shared.set_line(rows::ipv4_addresses(row)),
         }
         let newly_sequenced = row.sequencing_required && self.sequenced.insert(ids, shared.clone()).is_none();
         if newly_sequenced && self.numbered[tunnel.group().index()] {
@@ -407,26 +412,26 @@ impl Forwarding {
         if is_plain_call(row) && before.as_ref().is_some_and(is_same) {
             return;
         }
-        self.follow_netmask(ids, before.as_ref().map(|before| &*before.row), Some(row));
+        self.track_netmask(ids, before.as_ref().map(|before| &*before.row), Some(row));
         let row = &self.directory.netmasks().effective(row);
         let had = before
             .as_ref()
-            .map(|before| of_row(&before.row))
+            .map(|before| prefixes_of_row(&before.row))
             .unwrap_or_default();
         // A subscriber may authenticate again under another name, and the table releases addresses under the last one.
         let is_renamed = before
             .as_ref()
             .is_some_and(|before| before.row.user() != row.user());
-        if is_renamed || had != of_row(row) {
-            self.settle_prefixes(ids, had, of_row(row), row.user().unwrap_or_default());
+        if is_renamed || had != prefixes_of_row(row) {
+            self.update_prefixes(ids, had, prefixes_of_row(row), row.user().unwrap_or_default());
         }
-        let filters = self.settle_filters(before.as_ref().map(|before| &*before.row), Some(row));
+        let filters = self.update_filters(before.as_ref().map(|before| &*before.row), Some(row));
         if before.is_some() || row.ppp.is_some() {
             self.reach.set_row(ids, Some(row));
         }
         let before = before.and_then(|before| before.address);
         if is_renamed || before != now_held {
-            self.settle_addresses(ids, before, now_held, row);
+            self.update_addresses(ids, before, now_held, row);
         }
         if !is_served {
             return;
@@ -446,11 +451,11 @@ impl Forwarding {
             limits: limits.within(membership, SessionKind::of(row).next_lns().is_some()),
             ..entry
         }));
-        self.join(ids, row);
+        self.connect_legs(ids, row);
     }
 
     /// Records the end of a site-to-site session in the site's status.
-    fn note_line_over(&self, ids: SessionIds, row: &SessionRow, reason: Option<&Arc<Reason>>) {
+    fn record_site_session_end(&self, ids: SessionIds, row: &SessionRow, reason: Option<&Arc<Reason>>) {
         if let Some(site) = SessionKind::of(row).site() {
             let end = LastEnd {
                 endpoint: self.directory.tunnel(ids.0).map(|tunnel| tunnel.peer),
@@ -461,23 +466,23 @@ impl Forwarding {
     }
 
     /// Records why a site's outbound tunnel failed to open, so that operators can see why the site is down.
-    fn note_not_reached(&self, row: &TunnelRow, endpoint: SocketAddr) {
+    fn record_site_tunnel_failure(&self, row: &TunnelRow, endpoint: SocketAddr) {
         if self.config.load().site(&row.profile).is_some() {
             let end = LastEnd {
                 endpoint: Some(endpoint),
-                reason: Arc::new(reason::of_unopened(row.close_reason.as_ref())),
+                reason: Arc::new(reason::of_unopened_tunnel(row.close_reason.as_ref())),
             };
             self.directory.lines().end(&row.profile, None, end);
         }
     }
 
     /// Links an outbound call to its switched session. Only the most recent call carries the session.
-    fn follow_call(&self, ids: SessionIds, row: &SessionRow) {
+    fn update_outbound_leg(&self, ids: SessionIds, row: &SessionRow) {
         if let Some((caller, attempt)) = SessionKind::of(row).caller() {
             self.directory.passes().put(ids, row);
             let outdated = self.directory.outdated(caller, attempt, ids);
             if outdated != Some(ids) {
-                self.directory.put_onward(caller, attempt, ids);
+                self.directory.put_outbound_leg(caller, attempt, ids);
             }
             if let Some(call) = outdated {
                 self.packets.update(TableUpdate::Onward(call, None));
@@ -486,7 +491,7 @@ impl Forwarding {
     }
 
     /// Connects the two legs of a switched session in the forwarding tables, once both exist.
-    fn join(&self, ids: SessionIds, row: &SessionRow) {
+    fn connect_legs(&self, ids: SessionIds, row: &SessionRow) {
         let inbound = SessionKind::of(row).caller();
         let caller = inbound.map_or(ids, |(caller, _)| caller);
         let call = self.directory.onward(caller);
@@ -499,7 +504,7 @@ impl Forwarding {
     }
 
     /// Releases the session's old IPv4 address in the pools, and confirms its new one.
-    fn settle_addresses(
+    fn update_addresses(
         &self,
         ids: SessionIds,
         before: Option<Ipv4Addr>,
@@ -522,7 +527,7 @@ impl Forwarding {
     }
 
     /// Releases the session's old IPv6 prefixes in the pools, and confirms its new ones.
-    fn settle_prefixes(&self, ids: SessionIds, before: Pair, now: Pair, user: &[u8]) {
+    fn update_prefixes(&self, ids: SessionIds, before: SessionPrefixes, now: SessionPrefixes, user: &[u8]) {
         if (before, now) == Default::default() {
             return;
         }
@@ -551,8 +556,8 @@ impl Forwarding {
 
     /// Returns the number of the session's filter combination, after sending any new filter set to the packet
     /// threads.
-    fn settle_filters(&mut self, before: Option<&SessionRow>, now: Option<&SessionRow>) -> u16 {
-        let [before, now] = [before, now].map(|row| row.and_then(Combination::of));
+    fn update_filters(&mut self, before: Option<&SessionRow>, now: Option<&SessionRow>) -> u16 {
+        let [before, now] = [before, now].map(|row| row.and_then(FilterCombination::of));
         let (number, update) = self.combinations.settle(before.as_ref(), now.as_ref());
         if let Some(update) = update {
             self.packets.update(update);
@@ -576,13 +581,13 @@ impl Forwarding {
             session,
             encapsulation,
             open: row.is_open(),
-            ipv6: rows::has_open(row, Ncp::Ipv6cp),
+            ipv6: rows::is_ncp_open(row, Ncp::Ipv6cp),
             interface_id: ppp.map_or(0, ipv6::interface_id),
-            address: address(row).filter(|_| !row.is_open() || rows::has_open(row, Ncp::Ipcp)),
+            address: address(row).filter(|_| !row.is_open() || rows::is_ncp_open(row, Ncp::Ipcp)),
             routes: if row.is_open() {
                 route_sync::routes(row)
             } else {
-                route_sync::held(row)
+                route_sync::retained_prefixes(row)
             },
             mtu: rows::link_mtu(ppp, config.ppp.mtu),
             mss_clamp: config.ppp.mss_clamp,
@@ -592,7 +597,7 @@ impl Forwarding {
             filters: NO_FILTERS,
             is_probed: false,
             limits: limits(row),
-            magics: ppp.map_or_else(Magics::default, |ppp| Magics {
+            magics: ppp.map_or_else(MagicNumbers::default, |ppp| MagicNumbers {
                 local: ppp.local_magic,
                 peer: ppp.peer_magic,
             }),
@@ -630,7 +635,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_sessions_of_a_group_and_no_others() {
+    fn group_range_contains_exactly_the_groups_sessions() {
         let ids = |tunnel, session| {
             (
                 TunnelId::new(tunnel).expect("not zero"),

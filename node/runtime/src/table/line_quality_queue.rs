@@ -9,11 +9,11 @@ const WAITING_MAX: usize = 262_144;
 
 /// A bounded queue of ended sessions.
 #[derive(Debug, Default)]
-pub struct EndedSessions(Mutex<Option<Ended>>);
+pub struct EndedSessions(Mutex<Option<EndedBatch>>);
 
 /// The sessions that have ended since they were last taken.
 #[derive(Debug, Default)]
-pub struct Ended {
+pub struct EndedBatch {
     pub sessions: Vec<(TunnelFacts, SessionFacts)>,
     /// How many sessions were dropped because the queue was full.
     pub dropped: u64,
@@ -21,11 +21,11 @@ pub struct Ended {
 
 impl EndedSessions {
     /// Drains the queue. Sessions are queued only after the first call.
-    pub fn take(&self) -> Ended {
-        self.lock().replace(Ended::default()).unwrap_or_default()
+    pub fn take(&self) -> EndedBatch {
+        self.lock().replace(EndedBatch::default()).unwrap_or_default()
     }
 
-    pub(super) fn note(&self, tunnel: TunnelFacts, session: &SessionFacts) {
+    pub(super) fn push(&self, tunnel: TunnelFacts, session: &SessionFacts) {
         match &mut *self.lock() {
             Some(ended) if ended.sessions.len() < WAITING_MAX => {
                 ended.sessions.push((tunnel, session.clone()))
@@ -35,7 +35,7 @@ impl EndedSessions {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<Ended>> {
+    fn lock(&self) -> MutexGuard<'_, Option<EndedBatch>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,6 +1,6 @@
 //! Logs that a subscriber has come online. The call history logs the end of the session.
 
-use holdfast_aaa::prefixes::of_row;
+use holdfast_aaa::prefixes::prefixes_of_row;
 use holdfast_cluster::records::SessionRow;
 use holdfast_protocol::TunnelId;
 use holdfast_telemetry::logging::Escaped;
@@ -16,7 +16,7 @@ pub fn log_online(tunnel: TunnelId, lac: &[u8], row: &SessionRow) {
     let Some(ppp) = &row.ppp else { return };
     let shown = |net: Option<Ipv6Net>| net.map_or_else(String::new, |net| net.to_string());
     let address = address(row).map_or_else(String::new, |address| address.to_string());
-    let [link, delegated] = of_row(row).map(shown);
+    let [link, delegated] = prefixes_of_row(row).map(shown);
     tracing::info!(
         target: LOG_TARGET,
         %tunnel,

@@ -56,7 +56,7 @@ impl RideThrough {
     }
 
     /// Detects an outage from the table's clocks, so that nodes which were down learn of it too.
-    pub(super) fn follow(&self, table: &Table) {
+    pub(super) fn detect_outage(&self, table: &Table) {
         let (mut state, elapsed_ms) = (self.state(), table.elapsed_ms());
         let missed_ms = elapsed_ms.saturating_sub(table.now_ms());
         let outage_ms = missed_ms.saturating_sub(state.missed_ms.replace(missed_ms).unwrap_or(missed_ms));

@@ -15,7 +15,7 @@ use crate::members::Members;
 
 /// Handles to the node's shared components. Clones are cheap.
 #[derive(Clone, Debug)]
-pub struct Common {
+pub struct RuntimeHandles {
     /// The active configuration. A reload replaces it.
     pub config: Arc<ArcSwap<Config>>,
     /// Sends proposals and queries to the session table.
@@ -32,7 +32,7 @@ pub struct Common {
     pub metrics: Arc<Metrics>,
 }
 
-impl Common {
+impl RuntimeHandles {
     /// Returns the current time on each clock.
     pub fn now(&self) -> Now {
         self.table.published().now(clock::since_boot())

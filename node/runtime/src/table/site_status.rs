@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_of_an_earlier_session_is_not_that_of_its_successor() {
+    fn end_of_an_old_session_keeps_the_current_session() {
         let ids = |id| TunnelId::new(id).zip(SessionId::new(id)).expect("not zero");
         let end = || LastEnd {
             endpoint: None,

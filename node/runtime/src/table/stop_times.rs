@@ -18,7 +18,7 @@ use holdfast_lns::ride_through::audit::has_outlived;
 use crate::members::topics::{Listener, Topic};
 
 /// An entry is kept for at least this long, which covers the Stops of a mass disconnect.
-const KEPT: Duration = Duration::from_secs(300);
+const RETENTION: Duration = Duration::from_secs(300);
 
 /// Sessions in one message to the other members.
 const SESSIONS_PER_MESSAGE: usize = 1_024;
@@ -29,12 +29,12 @@ pub struct StopTimes(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    sessions: HashMap<String, Removed>,
+    sessions: HashMap<String, RemovedSession>,
     expired_at: Duration,
 }
 
 #[derive(Debug, Default)]
-struct Removed {
+struct RemovedSession {
     /// `None` while only another member has reported the session.
     audit: Option<AuditDue>,
     /// The table's elapsed time at the last Interim-Update.
@@ -49,7 +49,13 @@ struct Removed {
 
 impl StopTimes {
     /// Records the removal of a session whose tunnel is under audit.
-    pub(super) fn note(&self, name: &str, audit: AuditDue, reported_ms: u64, heard_here: Option<Duration>) {
+    pub(super) fn record_removal(
+        &self,
+        name: &str,
+        audit: AuditDue,
+        reported_ms: u64,
+        heard_here: Option<Duration>,
+    ) {
         let mut state = self.state();
         let removed = state.sessions.entry(name.to_owned()).or_default();
         if removed.audit.is_none() {
@@ -81,7 +87,7 @@ impl StopTimes {
     /// Forgets old entries. Call it regularly.
     pub fn expire(&self, now: Duration) {
         let mut state = self.state();
-        if now >= state.expired_at + KEPT {
+        if now >= state.expired_at + RETENTION {
             state.expired_at = now;
             state
                 .sessions
@@ -140,12 +146,12 @@ mod tests {
             StopTimes::default(),
             heard_s.map(|at| Duration::from_secs(1_000 + at)),
         );
-        times.note("a", AuditDue::new(100_000, 400_000), reported_s * 1_000, heard);
+        times.record_removal("a", AuditDue::new(100_000, 400_000), reported_s * 1_000, heard);
         times
     }
 
     #[test]
-    fn a_session_ends_when_last_heard_but_not_before_the_outage_or_its_last_record() {
+    fn stop_time_is_the_latest_of_last_packet_outage_start_and_last_interim() {
         for (heard_s, reported_s, end_ms) in [
             (Some(250), 90, Some(250_000)),
             (Some(50), 90, Some(100_000)),
@@ -162,27 +168,27 @@ mod tests {
     }
 
     #[test]
-    fn a_stop_is_not_backdated_behind_an_interim_update_of_the_previous_owner() {
+    fn stop_is_not_backdated_before_the_previous_owners_interim_update() {
         let (successor, listeners) = (Arc::new(StopTimes::default()), Listeners::default());
         listeners.listen(Topic::LastHeard, successor.clone());
         assert!(listeners.take(NodeId::new(3), &encode([("a", 420_000)].into_iter())[0]));
-        successor.note("a", AuditDue::new(100_000, 450_000), 90_000, None);
+        successor.record_removal("a", AuditDue::new(100_000, 450_000), 90_000, None);
         assert_eq!(successor.end_ms(NOW, "a"), Some(420_000));
     }
 
     #[test]
-    fn the_owner_learns_from_the_survivor_and_forgets_later() {
+    fn owner_uses_another_members_report_until_it_expires() {
         let (owner, listeners) = (Arc::new(node(None, 0)), Listeners::default());
         listeners.listen(Topic::LastHeard, owner.clone());
         for message in node(Some(250), 0).reports(NOW, ["a", "b"].into_iter()) {
             assert!(listeners.take(NodeId::new(3), &message));
         }
-        owner.expire(KEPT);
+        owner.expire(RETENTION);
         assert_eq!(
             (owner.end_ms(NOW, "a"), owner.end_ms(NOW, "b")),
             (Some(250_000), None)
         );
-        owner.expire(2 * KEPT);
+        owner.expire(2 * RETENTION);
         assert_eq!(owner.end_ms(NOW, "a"), None);
     }
 }

@@ -11,16 +11,16 @@ use holdfast_cluster::records::SessionRow;
 use holdfast_protocol::SessionIds;
 
 /// How many times the same call may be switched concurrently. One more is treated as a loop.
-const PASSES_MAX: usize = 2;
+const SWITCH_COUNT_MAX: usize = 2;
 
 /// The outbound calls of switched sessions, by a hash of serial number and calling number.
 #[derive(Debug, Default)]
-pub struct Passes(DashMap<u64, Vec<SessionIds>>);
+pub struct SwitchingLoopDetector(DashMap<u64, Vec<SessionIds>>);
 
-impl Passes {
+impl SwitchingLoopDetector {
     /// Adds an outbound call, unless it is already known.
     pub fn put(&self, call: SessionIds, row: &SessionRow) {
-        let Some(mark) = mark(row) else { return };
+        let Some(mark) = call_hash(row) else { return };
         let mut known = self.0.entry(mark).or_default();
         if !known.contains(&call) {
             known.push(call);
@@ -29,7 +29,7 @@ impl Passes {
 
     /// Removes an outbound call that has ended.
     pub fn remove(&self, call: SessionIds, row: &SessionRow) {
-        let Some(mark) = mark(row) else { return };
+        let Some(mark) = call_hash(row) else { return };
         if let Some(mut known) = self.0.get_mut(&mark) {
             known.retain(|known| *known != call);
         }
@@ -46,14 +46,14 @@ impl Passes {
 
     /// Returns whether the call with this row has already been switched too many times.
     pub fn is_loop(&self, row: &SessionRow) -> bool {
-        let known = mark(row).and_then(|mark| self.0.get(&mark));
-        known.is_some_and(|known| known.len() >= PASSES_MAX)
+        let known = call_hash(row).and_then(|mark| self.0.get(&mark));
+        known.is_some_and(|known| known.len() >= SWITCH_COUNT_MAX)
     }
 }
 
 /// Hashes the serial number and the calling number. Returns `None` without a calling number, because lines
 /// then cannot be distinguished.
-fn mark(row: &SessionRow) -> Option<u64> {
+fn call_hash(row: &SessionRow) -> Option<u64> {
     let mut hasher = DefaultHasher::new();
     (row.call_serial, &row.calling_number).hash(&mut hasher);
     (!row.calling_number.is_empty()).then(|| hasher.finish())
@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn s_217_a_call_that_comes_back_twice_goes_round() {
+    fn s_217_call_that_returns_twice_is_detected_as_a_loop() {
         let ids = |number| {
             (
                 TunnelId::new(1).expect("not zero"),
@@ -78,7 +78,7 @@ mod tests {
             calling_number: calling.to_vec(),
             ..SessionRow::default()
         };
-        let (passes, line) = (Passes::default(), row(b"0301"));
+        let (passes, line) = (SwitchingLoopDetector::default(), row(b"0301"));
         for _ in 0..3 {
             passes.put(ids(1), &line);
         }

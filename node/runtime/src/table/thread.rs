@@ -20,22 +20,23 @@ use std::time::Duration;
 use crossbeam_channel::Select;
 use holdfast_cluster::replica::{Output, ReplicaError};
 use holdfast_cluster::{Effect, NodeId};
-use holdfast_io::{Dataplane, Pulse, Pulses, clock};
+use holdfast_io::{Dataplane, ProgressReporter, ThreadProgressRegistry, clock};
 use holdfast_telemetry::metrics::Counter;
 
 use super::engine::{Step, TableEngine};
 use crate::members::FromPeer;
 use entry_capacity::{EntryCapacity, Round};
-use failure_detector::{Membership, Own};
-use handle::{ReplyTo, Request, TableEnd};
+use failure_detector::{FailureDetector, LocalStatus};
+use handle::{ReplyTo, Request, TableReceiver};
 
 const LOG_TARGET: &str = "holdfast::table::thread";
 
 /// The thread is considered hung if it reports no progress for this long. A sync of a slow disk takes less.
-pub const PULSE_LIMIT: Duration = Duration::from_secs(1);
+pub const HANG_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often Raft's clock ticks.
 const TICK: Duration = Duration::from_millis(10);
-/// How long one round applies changes. A log entry is applied to the table in one piece, but its effects can be spread over rounds.
+/// How long one round applies changes. A log entry is applied to the table in one piece, but its effects can
+/// be spread over rounds.
 const APPLY_TIME_MAX: Duration = Duration::from_millis(5);
 /// Messages that one round takes from each of its two queues.
 const MESSAGES_PER_ROUND: usize = 4_096;
@@ -44,23 +45,23 @@ const MESSAGES_PER_ROUND: usize = 4_096;
 #[derive(Debug)]
 pub struct TableThread {
     engine: TableEngine,
-    queues: TableEnd,
+    queues: TableReceiver,
     dataplane: Arc<Dataplane>,
     /// `None` on a standalone node.
-    membership: Option<Membership>,
+    membership: Option<FailureDetector>,
     capacity: EntryCapacity,
-    pulse: Pulse,
-    pulses: Arc<Pulses>,
+    pulse: ProgressReporter,
+    pulses: Arc<ThreadProgressRegistry>,
 }
 
 impl TableThread {
     /// Starts the thread. It ends with [`super::TableHandle::stop`], or with a failure that does not freeze it.
     pub fn start(
-        queues: TableEnd,
+        queues: TableReceiver,
         engine: TableEngine,
         dataplane: Arc<Dataplane>,
-        membership: Option<Membership>,
-        pulses: &Arc<Pulses>,
+        membership: Option<FailureDetector>,
+        pulses: &Arc<ThreadProgressRegistry>,
     ) -> std::io::Result<thread::JoinHandle<Result<(), ReplicaError>>> {
         let mut thread = Self {
             engine,
@@ -68,7 +69,7 @@ impl TableThread {
             dataplane,
             membership,
             capacity: EntryCapacity::default(),
-            pulse: pulses.sign_on_control("table", PULSE_LIMIT, clock::since_boot()),
+            pulse: pulses.sign_on_control("table", HANG_TIMEOUT, clock::since_boot()),
             pulses: pulses.clone(),
         };
         thread::Builder::new().name("table".into()).spawn(move || {
@@ -94,7 +95,7 @@ impl TableThread {
             self.engine.replica_mut().exchange()?;
             let round = self.apply()?;
             self.size_entries(round);
-            let cluster = self.membership.as_ref().map(Membership::view);
+            let cluster = self.membership.as_ref().map(FailureDetector::view);
             self.engine.attach_circuits(clock::since_boot(), cluster);
             self.engine.replica_mut().serve_snapshots()?;
             self.engine.publish();
@@ -139,7 +140,7 @@ impl TableThread {
         for (from, applied) in self.engine.take_decided_assigns() {
             membership.assign_judged(from, applied);
         }
-        let own = Own {
+        let own = LocalStatus {
             incarnation: self.queues.published.incarnation(),
             applied: self.engine.handed_out(),
             health: self.pulses.condition().health,

@@ -9,20 +9,20 @@ use compact_str::CompactString;
 use holdfast_cluster::NodeId;
 
 use super::tally::{Part, total};
-use super::{Reports, Sum, Sums, Totals, file_format, reports};
+use super::{CounterStore, Sum, Sums, Totals, file_format, reports};
 
 /// The name of the file with this node's own counters, in the data directory.
 pub const FILE: &str = "counters";
 /// A file of the same format, with the totals at the time when the fast path stopped forwarding after the
 /// daemon's exit.
-pub const KEPT_FILE: &str = "counters-kept";
+pub const KEEPER_FILE: &str = "counters-kept";
 
 /// First line of the file.
 pub(super) const HEADER: &str = "holdfast counters 1";
 
 /// The contents of both counter files, and the totals that they record.
 #[derive(Debug)]
-pub struct Figures {
+pub struct CounterFiles {
     /// The file with the traffic that this node has forwarded.
     pub text: String,
     /// The file with the traffic that other members have reported.
@@ -31,11 +31,11 @@ pub struct Figures {
     pub sums: Sums,
 }
 
-impl Figures {
+impl CounterFiles {
     /// Like [`Self::of`], with the totals that this node's earlier processes have left.
     pub fn new(
         inherited: &HashMap<String, Totals>,
-        reports: &Reports,
+        reports: &CounterStore,
         counted: impl Iterator<Item = (impl Into<CompactString>, Totals)>,
     ) -> Self {
         reports.restore_own(reports.identity(), &to_text(inherited));
@@ -44,7 +44,10 @@ impl Figures {
 
     /// Records this process's counters for these sessions, and builds the files from their tallies. If a
     /// session occurs twice, the higher totals apply.
-    pub fn of(reports: &Reports, counted: impl Iterator<Item = (impl Into<CompactString>, Totals)>) -> Self {
+    pub fn of(
+        reports: &CounterStore,
+        counted: impl Iterator<Item = (impl Into<CompactString>, Totals)>,
+    ) -> Self {
         let (node, _) = reports.identity();
         let mut counted: Vec<(CompactString, Totals)> = counted.map(|(id, own)| (id.into(), own)).collect();
         counted.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
@@ -78,7 +81,7 @@ pub fn to_text(all: &HashMap<String, Totals>) -> String {
 }
 
 /// Merges several files by taking the highest totals. Totals only grow, so the highest are the latest.
-pub fn highest(mut files: impl Iterator<Item = HashMap<String, Totals>>) -> HashMap<String, Totals> {
+pub fn merge_highest(mut files: impl Iterator<Item = HashMap<String, Totals>>) -> HashMap<String, Totals> {
     let mut all = files.next().unwrap_or_default();
     for (id, totals) in files.flatten() {
         let known = all.entry(id).or_default();
@@ -104,13 +107,13 @@ pub fn read_totals<'a>(words: &mut impl Iterator<Item = &'a str>) -> Option<Tota
     })
 }
 
-/// Parses [`Figures::text`]. Returns `None` if the file is damaged.
+/// Parses [`CounterFiles::text`]. Returns `None` if the file is damaged.
 pub fn parse(text: &str) -> Option<HashMap<String, Totals>> {
     let (all, is_intact) = salvage(text);
     is_intact.then_some(all)
 }
 
-/// Returns the totals in the undamaged lines of [`Figures::text`], and whether the file is intact.
+/// Returns the totals in the undamaged lines of [`CounterFiles::text`], and whether the file is intact.
 pub fn salvage(text: &str) -> (HashMap<String, Totals>, bool) {
     let mut all = HashMap::with_capacity(text.lines().count());
     let is_intact = file_format::read_each(text, HEADER, |words| {
@@ -125,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read_again() {
+    fn counter_file_round_trips() {
         let totals = Totals {
             rx_packets: 1,
             rx_octets: u64::MAX,
@@ -151,9 +154,9 @@ mod tests {
             )
         };
         let sums = |counted: &[(&'static str, u64)]| {
-            Figures::new(
+            CounterFiles::new(
                 &HashMap::new(),
-                &Reports::default(),
+                &CounterStore::default(),
                 counted.iter().copied().map(totals),
             )
             .sums
@@ -168,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_noticed() {
+    fn damaged_file_is_detected() {
         assert!(parse("").is_none());
         assert!(parse("holdfast counters 2\n").is_none());
         assert!(parse(&format!("{HEADER}\nid 1 2 3\n")).is_none());

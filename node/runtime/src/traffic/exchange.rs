@@ -14,9 +14,9 @@ use std::time::Duration;
 use holdfast_cluster::NodeId;
 use prost::Message;
 
-use super::freshness::Freshness;
-use super::reports::Taken;
-use super::{Reports, Sums};
+use super::freshness::ReportFreshness;
+use super::reports::ReportOutcome;
+use super::{CounterStore, Sums};
 use crate::peers::proto::{Counters, RelayedReport, ReportEnd, SessionTally, Tallies};
 
 /// Releases that support this table version implement the protocol, even before the upgrade is finalized.
@@ -52,12 +52,12 @@ pub enum Scope {
 
 /// The recipients of one periodic report.
 #[derive(Debug)]
-pub struct Plan {
+pub struct ReportPlan {
     pub recipients: Vec<(Peer, Scope)>,
     end: ReportEnd,
 }
 
-/// A query that awaits its replies. It must be passed to [`Exchange::finish`].
+/// A query that awaits its replies. It must be passed to [`CounterExchange::finish`].
 #[derive(Debug)]
 pub struct Query {
     /// The query numbers, one for each message.
@@ -75,9 +75,9 @@ impl Query {
     }
 }
 
-/// The result of [`Exchange::handle_message`].
+/// The result of [`CounterExchange::handle_message`].
 #[derive(Debug, Default)]
-pub struct Handled {
+pub struct MessageOutcome {
     /// Messages for the sender.
     pub replies: Vec<Vec<u8>>,
     /// How many sessions were dropped because they were malformed or exceeded a limit.
@@ -86,9 +86,9 @@ pub struct Handled {
 
 /// This node's state in the counter synchronization protocol.
 #[derive(Debug, Default)]
-pub struct Exchange {
-    pub reports: Arc<Reports>,
-    pub freshness: Freshness,
+pub struct CounterExchange {
+    pub reports: Arc<CounterStore>,
+    pub freshness: ReportFreshness,
     state: Mutex<State>,
 }
 
@@ -101,20 +101,20 @@ struct State {
     last_query: u64,
     /// By query number, the members that have replied, and whether they had read their files.
     replies: BTreeMap<u64, BTreeMap<NodeId, bool>>,
-    /// See [`Exchange::take_settled`].
+    /// See [`CounterExchange::take_settled`].
     is_settled: bool,
 }
 
-impl Exchange {
+impl CounterExchange {
     /// Schedules a full report for a member that may have missed messages.
     pub fn resynchronize(&self, node: NodeId) {
         self.state().in_sync.remove(&node);
     }
 
     /// Handles a report, a query or a reply. Returns `None` if the message is malformed.
-    pub fn handle_message(&self, now: Duration, from: NodeId, message: &[u8]) -> Option<Handled> {
+    pub fn handle_message(&self, now: Duration, from: NodeId, message: &[u8]) -> Option<MessageOutcome> {
         let message = Tallies::decode(message).ok()?;
-        let mut handled = Handled {
+        let mut handled = MessageOutcome {
             refused: self.reports.merge(&message.sessions),
             replies: Vec::new(),
         };
@@ -130,19 +130,19 @@ impl Exchange {
         Some(handled)
     }
 
-    /// Handles a report of the previous release like [`Reports::take`]. It also infers the end of a periodic
+    /// Handles a report of the previous release like [`CounterStore::take`]. It also infers the end of a periodic
     /// report, which that release does not mark.
-    pub fn handle_totals(&self, now: Duration, from: NodeId, report: &[u8]) -> Option<Taken> {
+    pub fn handle_totals(&self, now: Duration, from: NodeId, report: &[u8]) -> Option<ReportOutcome> {
         let report = Counters::decode(report).ok()?;
         // The frame with the path MTUs comes last. Frames about ended sessions have one of these fields.
         if report.sessions.is_empty() && report.closed_before == 0 {
             self.freshness.note_report(now, from);
         }
-        Some(self.reports.take_decoded(from, report))
+        Some(self.reports.merge_report(from, report))
     }
 
     /// Begins a periodic report. It must be called before the sums are taken, because it states how recent they are.
-    pub fn plan(&self, now: Duration, peers: &[Peer]) -> Plan {
+    pub fn plan(&self, now: Duration, peers: &[Peer]) -> ReportPlan {
         let mut state = self.state();
         let connected = peers.iter().filter(|peer| peer.is_connected);
         let recipients: Vec<_> = connected.map(|peer| (*peer, state.scope(peer.node))).collect();
@@ -164,13 +164,13 @@ impl Exchange {
         };
         state.is_settled &=
             end.missing.is_empty() && recipients.iter().all(|(_, scope)| *scope == Scope::Own);
-        Plan { recipients, end }
+        ReportPlan { recipients, end }
     }
 
     /// The messages of a report. `before` are the sums of the previous one.
     pub fn report<'a>(
         &'a self,
-        plan: &Plan,
+        plan: &ReportPlan,
         scope: Scope,
         sums: &'a Sums,
         before: &'a Sums,

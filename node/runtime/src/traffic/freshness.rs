@@ -16,7 +16,7 @@ const LAST_REPORT_DELAY: Duration = Duration::from_secs(1);
 
 /// The time of each member's last traffic report.
 #[derive(Debug, Default)]
-pub struct Freshness {
+pub struct ReportFreshness {
     /// The value of [`Self::reported_until`], which sessions read without a lock. It is 0 until the members
     /// are known.
     reported_until_ms: AtomicU64,
@@ -40,8 +40,9 @@ struct Member {
     seen_at: Option<Duration>,
 }
 
-impl Freshness {
-    /// Every member that may be forwarding has reported at or after this time. It is in the far future if there is none.
+impl ReportFreshness {
+    /// Every member that may be forwarding has reported at or after this time. It is in the far future if
+    /// there is none.
     pub fn reported_until(&self) -> Duration {
         Duration::from_millis(self.reported_until_ms.load(Acquire))
     }
@@ -59,7 +60,7 @@ impl Freshness {
 
     /// Sets the members. A member that has not reported for `silence_max` has stopped forwarding, even if it
     /// still runs.
-    pub fn expect(&self, now: Duration, peers: &[Peer], silence_max: Duration) {
+    pub fn set_members(&self, now: Duration, peers: &[Peer], silence_max: Duration) {
         self.with(|state| {
             state
                 .members

@@ -5,7 +5,7 @@
 //! carries the final counters of ended sessions, and the periodic reports to and from the previous release.
 //!
 //! A report may name a session that this node's table does not have yet. If the session stays unknown, a
-//! [sweep](Reports::retain) drops and counts it.
+//! [sweep](CounterStore::retain) drops and counts it.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -35,7 +35,7 @@ const ID_OCTETS_MAX: usize = 64;
 
 /// Maximum LACs for which a node reports its path MTU. For other LACs, the queried node shows its own path
 /// MTU.
-const WAYS_MAX: usize = 4096;
+const PATH_MTUS_MAX: usize = 4096;
 
 /// First line of the file with the other members' counters.
 pub(super) const HEADER: &str = "holdfast counters of others 1";
@@ -62,7 +62,7 @@ enum Source {
 
 /// The result of processing a member's report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Taken {
+pub struct ReportOutcome {
     /// The sender's Unix time, or zero if the report has none.
     pub clock: Duration,
     /// How many sessions were ignored because their ID is invalid or the store is full.
@@ -71,7 +71,7 @@ pub struct Taken {
 
 /// The traffic counters of all sessions, and the path MTUs that other members have reported.
 #[derive(Debug)]
-pub struct Reports {
+pub struct CounterStore {
     identity: OnceLock<(NodeId, Incarnation)>,
     /// The tallies by Acct-Session-Id.
     known: DashMap<CompactString, Session>,
@@ -81,7 +81,7 @@ pub struct Reports {
     ways: Mutex<BTreeMap<(NodeId, IpAddr), u16>>,
 }
 
-impl Default for Reports {
+impl Default for CounterStore {
     fn default() -> Self {
         Self {
             identity: OnceLock::new(),
@@ -92,7 +92,7 @@ impl Default for Reports {
     }
 }
 
-impl Reports {
+impl CounterStore {
     /// Sets the identity under which this process counts. Call this after the files have been restored.
     pub fn begin(&self, identity: (NodeId, Incarnation)) {
         let _ = self.identity.set(identity);
@@ -110,14 +110,14 @@ impl Reports {
     }
 
     /// Merges a report with another node's own totals. Returns `None` if it is malformed.
-    pub fn take(&self, node: NodeId, report: &[u8]) -> Option<Taken> {
-        Some(self.take_decoded(node, Counters::decode(report).ok()?))
+    pub fn take(&self, node: NodeId, report: &[u8]) -> Option<ReportOutcome> {
+        Some(self.merge_report(node, Counters::decode(report).ok()?))
     }
 
-    pub(super) fn take_decoded(&self, node: NodeId, report: Counters) -> Taken {
+    pub(super) fn merge_report(&self, node: NodeId, report: Counters) -> ReportOutcome {
         let (admits, mut refused) = (self.admission(), 0);
         let closed_before = report.closed_before;
-        self.take_ways(node, &report.ways);
+        self.store_path_mtus(node, &report.ways);
         for session in report.sessions {
             let totals = Totals {
                 rx_packets: session.rx_packets,
@@ -133,7 +133,7 @@ impl Reports {
         let before = closed.entry(node).or_default();
         *before = closed_before.max(*before);
         drop(closed);
-        Taken {
+        ReportOutcome {
             clock: Duration::from_millis(report.unix_ms),
             refused,
         }
@@ -155,16 +155,16 @@ impl Reports {
     /// Decides which sessions of one message may be stored.
     fn admission(&self) -> impl Fn(&str) -> bool {
         let has_room = self.known.len() < TALLIES_MAX;
-        move |id| is_id(id) && (has_room || self.known.contains_key(id))
+        move |id| is_valid_id(id) && (has_room || self.known.contains_key(id))
     }
 
-    fn take_ways(&self, node: NodeId, ways: &[Way]) {
+    fn store_path_mtus(&self, node: NodeId, ways: &[Way]) {
         if ways.is_empty() {
             return;
         }
         let mut known = self.ways.lock().unwrap_or_else(PoisonError::into_inner);
         known.retain(|(of, _), _| *of != node);
-        let told = ways.iter().take(WAYS_MAX).filter_map(|way| {
+        let told = ways.iter().take(PATH_MTUS_MAX).filter_map(|way| {
             let lac = match way.lac.len() {
                 4 => IpAddr::from(<[u8; 4]>::try_from(way.lac.as_slice()).ok()?),
                 _ => IpAddr::from(<[u8; 16]>::try_from(way.lac.as_slice()).ok()?),
@@ -209,7 +209,7 @@ impl Reports {
         })
     }
 
-    /// Merges the file [`counter_files::Figures::others`]. Returns `false` if lines had to be skipped.
+    /// Merges the file [`counter_files::CounterFiles::others`]. Returns `false` if lines had to be skipped.
     pub fn restore(&self, text: &str) -> bool {
         file_format::read_each(text, HEADER, |words| {
             let (id, node) = (words.next()?, words.next()?.parse().ok()?);
@@ -235,7 +235,7 @@ impl Reports {
             tally.billed = tally.billed.highest(tally.sum().without_drops());
             has_room
         };
-        (is_id(id) && self.change(id, Source::ThisNode, restore)).then_some(())
+        (is_valid_id(id) && self.change(id, Source::ThisNode, restore)).then_some(())
     }
 
     /// Returns a session's counters from all nodes.
@@ -341,7 +341,7 @@ impl Session {
 
 /// Returns whether `text` is a valid Acct-Session-Id. It must be safe to write into a file of space-separated
 /// words.
-fn is_id(text: &str) -> bool {
+fn is_valid_id(text: &str) -> bool {
     (1..=ID_OCTETS_MAX).contains(&text.len()) && text.bytes().all(|octet| octet.is_ascii_graphic())
 }
 
@@ -388,12 +388,12 @@ pub fn encode_closing<'a>(
 }
 
 /// Encodes a report with this node's path MTU to each LAC.
-pub fn encode_ways(unix: Duration, ways: impl IntoIterator<Item = (IpAddr, u16)>) -> Vec<u8> {
+pub fn encode_path_mtus(unix: Duration, ways: impl IntoIterator<Item = (IpAddr, u16)>) -> Vec<u8> {
     let octets = |lac| match lac {
         IpAddr::V4(lac) => lac.octets().to_vec(),
         IpAddr::V6(lac) => lac.octets().to_vec(),
     };
-    let ways = ways.into_iter().take(WAYS_MAX).map(|(lac, mtu)| Way {
+    let ways = ways.into_iter().take(PATH_MTUS_MAX).map(|(lac, mtu)| Way {
         lac: octets(lac),
         mtu: mtu.into(),
     });
@@ -410,7 +410,7 @@ mod tests {
     use std::collections::HashMap;
 
     use super::*;
-    use crate::traffic::counter_files::{Figures, parse};
+    use crate::traffic::counter_files::{CounterFiles, parse};
 
     const NOW: Duration = Duration::from_secs(1_800_000_000);
 
@@ -421,21 +421,21 @@ mod tests {
         }
     }
 
-    fn sweep_twice(reports: &Reports, lives: fn(&str) -> bool) -> u64 {
+    fn sweep_twice(reports: &CounterStore, lives: fn(&str) -> bool) -> u64 {
         assert_eq!(reports.retain(lives), 0, "recent sessions survive one sweep");
         reports.retain(lives)
     }
 
-    fn file(reports: &Reports, ids: &[&str]) -> String {
-        Figures::new(&HashMap::new(), reports, ids.iter().map(|id| (*id, totals(0)))).others
+    fn file(reports: &CounterStore, ids: &[&str]) -> String {
+        CounterFiles::new(&HashMap::new(), reports, ids.iter().map(|id| (*id, totals(0)))).others
     }
 
     #[test]
-    fn sums_over_nodes_and_never_goes_back() {
-        let reports = Reports::default();
+    fn totals_are_summed_over_nodes_and_never_decrease() {
+        let reports = CounterStore::default();
         for (node, octets) in [(2, 100), (3, 7), (2, 130), (2, 110)] {
             let frames = encode(NOW, [("a", totals(octets))].into_iter());
-            let taken = Taken {
+            let taken = ReportOutcome {
                 clock: NOW,
                 refused: 0,
             };
@@ -448,17 +448,20 @@ mod tests {
     }
 
     #[test]
-    fn a_process_that_starts_again_shows_no_less_than_its_predecessor() {
-        let reports = Reports::default();
+    fn totals_do_not_decrease_after_a_restart() {
+        let reports = CounterStore::default();
         let frames = encode(NOW, [("a", totals(100))].into_iter());
         assert!((2..=3).all(|node| reports.take(NodeId::new(node), &frames[0]).is_some()));
         let counted = || [("a", totals(7))].into_iter();
-        let figures = Figures::new(&HashMap::new(), &reports, counted());
+        let figures = CounterFiles::new(&HashMap::new(), &reports, counted());
         assert_eq!(figures.sums.get("a").expect("it is listed").shown, totals(207));
 
-        let (reports, inherited) = (Reports::default(), parse(&figures.text).expect("our own format"));
+        let (reports, inherited) = (
+            CounterStore::default(),
+            parse(&figures.text).expect("our own format"),
+        );
         assert!(reports.restore(&figures.others));
-        let next = Figures::new(&inherited, &reports, counted());
+        let next = CounterFiles::new(&inherited, &reports, counted());
         assert_eq!(
             next.sums.get("a").map(|sum| (sum.shown, sum.own)),
             Some((totals(214), totals(14)))
@@ -466,8 +469,8 @@ mod tests {
     }
 
     #[test]
-    fn damage_to_what_is_kept_is_noticed() {
-        let reports = Reports::default();
+    fn damaged_counter_file_is_detected() {
+        let reports = CounterStore::default();
         for text in [
             "",
             "holdfast counters of others 2\n",
@@ -483,7 +486,7 @@ mod tests {
         assert_eq!(encode(NOW, std::iter::empty()).len(), 1, "the clock at least");
         let frames = encode(NOW, ids.iter().map(|id| (id.as_str(), totals(1))));
         assert_eq!(frames.len(), 3);
-        let reports = Reports::default();
+        let reports = CounterStore::default();
         assert!(
             frames
                 .iter()
@@ -494,18 +497,21 @@ mod tests {
     }
 
     #[test]
-    fn a_node_tells_what_gets_to_the_lacs_from_there() {
+    fn path_mtus_are_stored_per_node_and_lac() {
         let [four, six, other] =
             ["192.0.2.1", "2001:db8::1", "192.0.2.2"].map(|text| text.parse().expect("an address"));
-        let reports = Reports::default();
+        let reports = CounterStore::default();
         assert!(
             reports
-                .take(NodeId::new(2), &encode_ways(NOW, [(four, 1500), (six, 1480)]))
+                .take(
+                    NodeId::new(2),
+                    &encode_path_mtus(NOW, [(four, 1500), (six, 1480)])
+                )
                 .is_some()
         );
         assert!(
             reports
-                .take(NodeId::new(3), &encode_ways(NOW, [(four, 9000)]))
+                .take(NodeId::new(3), &encode_path_mtus(NOW, [(four, 9000)]))
                 .is_some()
         );
         assert!(
@@ -521,17 +527,17 @@ mod tests {
         );
         assert!(
             reports
-                .take(NodeId::new(2), &encode_ways(NOW, [(other, 1400)]))
+                .take(NodeId::new(2), &encode_path_mtus(NOW, [(other, 1400)]))
                 .is_some()
         );
         assert_eq!([four, other].map(told), [[None, Some(9000)], [Some(1400), None]]);
     }
 
     #[test]
-    fn the_last_word_comes_with_the_last_frame() {
+    fn counters_become_final_only_with_the_last_frame() {
         let ids: Vec<String> = (0..501).map(|id| format!("{id}")).collect();
         let frames = encode_closing(NOW, ids.iter().map(|id| (id.as_str(), totals(1))), 7);
-        let reports = Reports::default();
+        let reports = CounterStore::default();
         let said: Vec<_> = frames
             .iter()
             .map(|frame| {
@@ -556,23 +562,23 @@ mod tests {
     }
 
     #[test]
-    fn what_can_be_no_id_is_passed_over_and_damages_nothing() {
+    fn invalid_session_ids_are_ignored_and_do_not_corrupt_the_file() {
         let long = "f".repeat(ID_OCTETS_MAX + 1);
         let ids = ["0000002a00000000deadbeef", "", "a b", "a\n", "\u{e9}", &long];
         let frames = encode(NOW, ids.iter().map(|id| (*id, totals(1))));
-        let reports = Reports::default();
+        let reports = CounterStore::default();
         let taken = reports.take(NodeId::new(2), &frames[0]).expect("decodes");
         assert_eq!(taken.refused, 5);
         assert_eq!(reports.of(ids[0]), totals(1));
         assert!(
-            Reports::default().restore(&file(&reports, &ids)),
+            CounterStore::default().restore(&file(&reports, &ids)),
             "it is read again"
         );
     }
 
     #[test]
     fn a_session_that_the_table_never_had_is_forgotten_and_counted() {
-        let reports = Reports::default();
+        let reports = CounterStore::default();
         let frames = encode(NOW, ["ours", "nobodys"].into_iter().map(|id| (id, totals(1))));
         assert!(reports.take(NodeId::new(2), &frames[0]).is_some());
         assert_eq!(sweep_twice(&reports, |id| id == "ours"), 1);

@@ -19,12 +19,12 @@ pub struct Sums {
     ids: String,
     numbers: Vec<u8>,
     /// Sorted by accounting ID.
-    places: Vec<Place>,
+    places: Vec<Offsets>,
 }
 
 /// Offsets into `ids` and `numbers`.
 #[derive(Debug)]
-struct Place {
+struct Offsets {
     id: [u32; 2],
     numbers: u32,
 }
@@ -37,7 +37,7 @@ impl Sums {
         let mut sums = Self::default();
         sums.places.reserve_exact(sessions.size_hint().0);
         for (id, Sum { own, shown }) in sessions {
-            sums.places.push(Place {
+            sums.places.push(Offsets {
                 id: [sums.ids.len(), sums.ids.len() + id.len()].map(offset),
                 numbers: offset(sums.numbers.len()),
             });
@@ -79,11 +79,11 @@ impl Sums {
         self.places.iter().map(|place| (self.id(place), self.sum(place)))
     }
 
-    fn id(&self, place: &Place) -> &str {
+    fn id(&self, place: &Offsets) -> &str {
         &self.ids[place.id[0] as usize..place.id[1] as usize]
     }
 
-    fn sum(&self, place: &Place) -> Sum {
+    fn sum(&self, place: &Offsets) -> Sum {
         let mut bytes = &self.numbers[place.numbers as usize..];
         let mut next = || Totals::decode(&mut bytes).expect("`of_sorted` has encoded it");
         Sum {
@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_total_keeps_its_place_and_its_full_range() {
+    fn all_totals_round_trip_over_their_full_range() {
         let totals = |first: u64| Totals {
             rx_packets: first,
             rx_octets: first + 1,

@@ -151,7 +151,7 @@ impl Tally {
             Err(_) if self.parts.len() >= PARTS_MAX => return false,
             Err(at) => self.parts.insert(at, part),
         }
-        self.shorten(part.node, NODE_PARTS_MAX);
+        self.fold_oldest_parts(part.node, NODE_PARTS_MAX);
         true
     }
 
@@ -162,7 +162,7 @@ impl Tally {
             .filter(|parts| parts.len() > 1)
             .map(|parts| parts[0].node)
             .collect();
-        long.into_iter().for_each(|node| self.shorten(node, 1));
+        long.into_iter().for_each(|node| self.fold_oldest_parts(node, 1));
     }
 
     /// Encodes the tally as varints: `billed`, and then the node, generation, number, base and count of each
@@ -211,7 +211,7 @@ impl Tally {
 
     /// Folds a node's oldest parts until `most` remain, and drops a redundant total without details. The node
     /// must have a part.
-    fn shorten(&mut self, node: NodeId, most: usize) {
+    fn fold_oldest_parts(&mut self, node: NodeId, most: usize) {
         let mut range = self.range(node);
         let last = self.parts[range.end - 1];
         if last.incarnation == Incarnation::UNKNOWN {

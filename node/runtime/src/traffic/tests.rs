@@ -7,10 +7,10 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 
-use super::counter_files::{self, Figures};
-use super::exchange::{Exchange, Peer, Scope};
+use super::counter_files::{self, CounterFiles};
+use super::exchange::{CounterExchange, Peer, Scope};
 use super::tally::{Incarnation, NODE_PARTS_MAX, Part, Tally, total};
-use super::{Reports, Sums, Totals, reports};
+use super::{CounterStore, Sums, Totals, reports};
 
 const ID: &str = "session";
 const SEEDS: u64 = 200;
@@ -91,7 +91,7 @@ fn merged<'a>(states: impl IntoIterator<Item = &'a Tally>) -> Tally {
 }
 
 #[test]
-fn any_order_grouping_and_repetition_of_merges_gives_the_exact_traffic() {
+fn merge_is_exact_in_any_order_grouping_and_repetition() {
     for seed in 0..SEEDS {
         let rng = &mut StdRng::seed_from_u64(seed);
         let (mut states, forwarded) = history(rng, NODE_PARTS_MAX as u64, false);
@@ -105,7 +105,7 @@ fn any_order_grouping_and_repetition_of_merges_gives_the_exact_traffic() {
 }
 
 #[test]
-fn compaction_rollbacks_and_many_restarts_never_bill_twice_and_keep_the_size_bounded() {
+fn compaction_and_restarts_never_double_count_and_stay_bounded() {
     for seed in 0..SEEDS {
         let rng = &mut StdRng::seed_from_u64(seed);
         let (mut states, forwarded) = history(rng, u64::MAX, true);
@@ -125,23 +125,23 @@ fn compaction_rollbacks_and_many_restarts_never_bill_twice_and_keep_the_size_bou
 }
 
 /// The files of node 1 if it has this tally.
-fn files_of(tally: &Tally) -> Figures {
-    let reports = Reports::default();
+fn files_of(tally: &Tally) -> CounterFiles {
+    let reports = CounterStore::default();
     reports.begin(identity(1, 1000));
     let session = crate::peers::proto::SessionTally {
         acct_session_id: ID.into(),
         tally: tally.encode(),
     };
     assert_eq!(reports.merge(&[session]), 0);
-    Figures::of(&reports, [(ID, bytes(0))].into_iter())
+    CounterFiles::of(&reports, [(ID, bytes(0))].into_iter())
 }
 
 #[test]
-fn files_keep_all_parts_and_start_each_line_as_the_previous_release_does() {
+fn files_keep_all_parts_and_stay_readable_by_the_previous_release() {
     for seed in 0..SEEDS {
         let (states, _) = history(&mut StdRng::seed_from_u64(seed), u64::MAX, true);
         let tally = states.last().expect("never empty");
-        let (files, read) = (files_of(tally), Reports::default());
+        let (files, read) = (files_of(tally), CounterStore::default());
         assert!(read.restore_own(identity(1, 1001), &files.text) && read.restore(&files.others));
         assert!(read.tally(ID).by_node().eq(tally.by_node()), "seed {seed}");
         let others = files
@@ -155,11 +155,11 @@ fn files_keep_all_parts_and_start_each_line_as_the_previous_release_does() {
 }
 
 #[test]
-fn a_file_that_is_cut_anywhere_keeps_its_whole_lines_and_invents_nothing() {
+fn truncated_file_restores_exactly_its_complete_lines() {
     let tally = merged(&history(&mut StdRng::seed_from_u64(1), 3, false).0);
     let text = files_of(&tally).others;
     for cut in (0..text.len()).map(|length| &text[..length]) {
-        let read = Reports::default();
+        let read = CounterStore::default();
         assert_eq!(read.restore(cut), cut.ends_with('\n'));
         let whole = tally
             .by_node()
@@ -171,13 +171,13 @@ fn a_file_that_is_cut_anywhere_keeps_its_whole_lines_and_invents_nothing() {
 
 struct Member {
     node: NodeId,
-    exchange: Exchange,
+    exchange: CounterExchange,
     reported: Sums,
 }
 
 impl Member {
     fn start(node: u64, number: u64) -> Self {
-        let exchange = Exchange::default();
+        let exchange = CounterExchange::default();
         exchange.reports.begin(identity(node, number));
         Self {
             node: NodeId::new(node),
@@ -209,9 +209,9 @@ impl Member {
         let (now, peers) = (Duration::from_secs(second), self.peers(connected));
         self.exchange
             .freshness
-            .expect(now, &peers, Duration::from_secs(600));
+            .set_members(now, &peers, Duration::from_secs(600));
         let plan = self.exchange.plan(now, &peers);
-        let sums = Figures::of(&self.exchange.reports, [(ID, bytes(counted))].into_iter()).sums;
+        let sums = CounterFiles::of(&self.exchange.reports, [(ID, bytes(counted))].into_iter()).sums;
         for ((_, scope), other) in plan.recipients.iter().zip(connected) {
             for message in self.exchange.report(&plan, *scope, &sums, &self.reported) {
                 other
@@ -251,7 +251,7 @@ impl Member {
 }
 
 #[test]
-fn counters_take_a_detour_only_while_two_members_are_disconnected() {
+fn counters_are_relayed_only_while_two_members_are_disconnected() {
     let [mut one, mut two, mut three] = [1, 2, 3].map(|node| Member::start(node, 1));
     assert_eq!(three.report(1, 0, &[&one, &two]), [Scope::All; 2]);
     for (second, scope) in [(5, Scope::All), (10, Scope::Changed)] {
@@ -273,7 +273,7 @@ fn a_query_needs_a_majority_and_returns_what_the_former_owner_has_billed() {
     one.exchange.reports.count(ID, bytes(70));
     one.exchange.reports.bill(ID, bytes(50));
     let starting = Member {
-        exchange: Exchange::default(),
+        exchange: CounterExchange::default(),
         ..Member::start(3, 1)
     };
     assert!(!one.query(&[]) && !one.query(&[&starting]));
@@ -290,13 +290,13 @@ fn a_query_needs_a_majority_and_returns_what_the_former_owner_has_billed() {
 }
 
 #[test]
-fn a_silent_member_is_awaited_until_it_has_exited_or_cannot_be_forwarding() {
+fn missing_report_is_awaited_until_the_member_exits_or_times_out() {
     let mut one = Member::start(1, 1);
     let hear = |one: &Member, second, node, report: &[u8]| {
         one.exchange
             .handle_totals(Duration::from_secs(second), NodeId::new(node), report)
     };
-    let periodic = reports::encode_ways(Duration::ZERO, []);
+    let periodic = reports::encode_path_mtus(Duration::ZERO, []);
     one.report(1, 0, &[]);
     hear(&one, 5, 2, &periodic);
     assert_eq!(one.reported_until(), 0);
@@ -331,7 +331,7 @@ fn damaged_messages_cause_no_panic_and_leave_readable_files() {
         let (two, mut message) = (Member::start(2, 1), messages[0].clone());
         message[rng.random_range(0..messages[0].len())] = rng.random();
         two.exchange.handle_message(Duration::ZERO, one.node, &message);
-        let files = Figures::of(&two.exchange.reports, [(ID, bytes(1))].into_iter());
-        assert!(Reports::default().restore(&files.others), "{}", files.others);
+        let files = CounterFiles::of(&two.exchange.reports, [(ID, bytes(1))].into_iter());
+        assert!(CounterStore::default().restore(&files.others), "{}", files.others);
     }
 }

@@ -32,17 +32,17 @@ impl From<Totals> for Traffic {
 impl Totals {
     /// The sum, field by field.
     pub fn plus(self, other: Self) -> Self {
-        self.each(other, u64::saturating_add)
+        self.zip_with(other, u64::saturating_add)
     }
 
     /// Returns the maximum of each field.
     pub fn highest(self, other: Self) -> Self {
-        self.each(other, u64::max)
+        self.zip_with(other, u64::max)
     }
 
     /// Returns the saturating difference of each field.
     pub fn minus(self, other: Self) -> Self {
-        self.each(other, u64::saturating_sub)
+        self.zip_with(other, u64::saturating_sub)
     }
 
     pub(super) fn without_drops(self) -> Self {
@@ -73,7 +73,7 @@ impl Totals {
         })
     }
 
-    fn each(self, other: Self, of: fn(u64, u64) -> u64) -> Self {
+    fn zip_with(self, other: Self, of: fn(u64, u64) -> u64) -> Self {
         Self {
             rx_packets: of(self.rx_packets, other.rx_packets),
             rx_octets: of(self.rx_octets, other.rx_octets),

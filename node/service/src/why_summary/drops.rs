@@ -5,7 +5,8 @@ use holdfast_management::api::DropCount;
 
 use crate::human;
 
-/// The nodes sample their counters twice a minute, so a drop that was noticed this recently happened within the last minute.
+/// The nodes sample their counters twice a minute, so a drop that was noticed this recently happened within
+/// the last minute.
 const JUST_NOW_S: u64 = 30;
 
 pub const ROUTER: &str = "the subscriber's router";
@@ -18,7 +19,7 @@ pub const AT_RATE_LIMIT: &str = "Check what is using the bandwidth, or raise the
 
 /// The explanation of a drop reason for support staff.
 #[derive(Debug)]
-pub struct Meaning {
+pub struct DropExplanation {
     /// The text that follows "3 packets dropped".
     pub text: &'static str,
     /// The location of the fault. Empty if such drops are normal.
@@ -34,7 +35,7 @@ pub fn reason(count: &DropCount) -> Option<DropReason> {
         .find(|reason| reason.name() == count.reason)
 }
 
-pub fn meaning(reason: Option<DropReason>) -> Meaning {
+pub fn explain(reason: Option<DropReason>) -> DropExplanation {
     use DropReason as R;
     const STATUS: &str = "See \"holdfast status --counters\".";
     let (text, fault, remedy) = match reason {
@@ -158,7 +159,7 @@ pub fn meaning(reason: Option<DropReason>) -> Meaning {
         Some(R::NoTun) => ("because the node has no TUN device", PROVIDER, STATUS),
         _ => ("for an unknown reason", PROVIDER, STATUS),
     };
-    Meaning { text, fault, remedy }
+    DropExplanation { text, fault, remedy }
 }
 
 /// Formats a drop counter, such as `3 packets dropped by a filter (filter), most recently within the last
@@ -169,7 +170,7 @@ pub fn text(count: &DropCount) -> String {
         Some(..=JUST_NOW_S) => ", most recently within the last minute".to_owned(),
         Some(seconds) => format!(", most recently about {} ago", human::duration(seconds)),
     };
-    let (packets, why) = (human::count(count.packets, "packet"), meaning(reason(count)).text);
+    let (packets, why) = (human::count(count.packets, "packet"), explain(reason(count)).text);
     format!("{packets} dropped {why} ({}){when}", count.reason)
 }
 
@@ -178,11 +179,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_reason_that_is_counted_per_session_has_words() {
+    fn every_per_session_drop_reason_has_an_explanation() {
         for reason in &DropReason::ALL[..DropReason::OF_SESSIONS] {
             assert_ne!(
-                meaning(Some(*reason)).text,
-                meaning(None).text,
+                explain(Some(*reason)).text,
+                explain(None).text,
                 "{}",
                 reason.name()
             );

@@ -9,7 +9,7 @@ use crate::human;
 use crate::human::bit_rate;
 
 /// Older drops are listed, but do not explain a current complaint.
-const CURRENT_S: u64 = 600;
+const RECENT_DROPS_S: u64 = 600;
 /// A session has reached its rate limit if its traffic is at least this percentage of the limit.
 const AT_LIMIT_PERCENT: u64 = 90;
 /// The name under which a node reports the rules that RADIUS sent.
@@ -42,9 +42,9 @@ impl Finding {
 }
 
 /// Returns the findings for the session of an Ethernet pseudowire.
-pub fn of_pseudowire(session: &SessionInfo) -> Vec<Finding> {
+pub fn check_pseudowire(session: &SessionInfo) -> Vec<Finding> {
     let diagnosis = session.diagnosis.clone().unwrap_or_default();
-    let mut findings = of_tunnels(session, &diagnosis);
+    let mut findings = check_tunnels(session, &diagnosis);
     findings.extend(at_rate_limit(session, &diagnosis));
     findings.extend(diagnosis.dropped.iter().map(dropped));
     findings.extend(missing_nodes(&diagnosis));
@@ -52,10 +52,10 @@ pub fn of_pseudowire(session: &SessionInfo) -> Vec<Finding> {
 }
 
 /// Returns the findings for an online session, the most serious first.
-pub fn of(session: &SessionInfo) -> Vec<Finding> {
+pub fn check_session(session: &SessionInfo) -> Vec<Finding> {
     let diagnosis = session.diagnosis.clone().unwrap_or_default();
-    let mut findings = of_tunnels(session, &diagnosis);
-    findings.extend(of_filters(session, &diagnosis));
+    let mut findings = check_tunnels(session, &diagnosis);
+    findings.extend(check_filters(session, &diagnosis));
     findings.extend(at_rate_limit(session, &diagnosis));
     findings.extend(diagnosis.dropped.iter().map(dropped));
     findings.extend(match diagnosis.is_ipcp_down {
@@ -97,7 +97,7 @@ fn unserved(Unserved { node, undecodable }: &Unserved) -> Finding {
 
 /// Reports nodes that do not serve the session, and peers that lack their IPsec SA or do not acknowledge
 /// control messages.
-pub fn of_tunnels(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Finding> {
+pub fn check_tunnels(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Finding> {
     let first = match session.kind() {
         ReportedKind::Terminated | ReportedKind::Switched => {
             (format!("LAC {} ({})", session.lac, session.lac_address), CARRIER)
@@ -166,7 +166,7 @@ pub fn missing_nodes(diagnosis: &Diagnosis) -> impl Iterator<Item = Finding> {
     diagnosis.missing_nodes.iter().map(text).map(Finding::caveat)
 }
 
-fn of_filters(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Finding> {
+fn check_filters(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Finding> {
     let policy = match session.policy.as_str() {
         "" => String::new(),
         policy => format!(" because of the policy {policy}"),
@@ -300,13 +300,15 @@ fn limit_reached(direction: &str, limit: u64, line: Option<&LineLimit>) -> Findi
 }
 
 fn is_current(count: &DropCount) -> bool {
-    count.last_seconds_ago.is_some_and(|seconds| seconds <= CURRENT_S)
+    count
+        .last_seconds_ago
+        .is_some_and(|seconds| seconds <= RECENT_DROPS_S)
 }
 
 fn dropped(count: &DropCount) -> Finding {
     let (text, meaning) = (
         format!("{}.", drops::text(count)),
-        drops::meaning(drops::reason(count)),
+        drops::explain(drops::reason(count)),
     );
     match is_current(count) {
         true => Finding::fault(text, meaning.fault, meaning.remedy),

@@ -4,11 +4,11 @@ use holdfast_management::api::{EthernetInfo, WhyReport};
 
 use super::drops::PEER;
 use super::findings::{self, Finding};
-use super::{Clock, Story, hindrances, quoted};
+use super::{Clock, Story, node_problems, quoted};
 
-pub fn tell(wire: &EthernetInfo, report: &WhyReport, clock: Clock) -> Story {
+pub fn summarize(wire: &EthernetInfo, report: &WhyReport, clock: Clock) -> Story {
     let name = quoted(&wire.name);
-    let mut findings: Vec<Finding> = hindrances(report).collect();
+    let mut findings: Vec<Finding> = node_problems(report).collect();
     if !wire.is_up() {
         let place = if wire.reason.contains(&wire.trunk) {
             "the trunk"
@@ -22,7 +22,7 @@ pub fn tell(wire: &EthernetInfo, report: &WhyReport, clock: Clock) -> Story {
         );
     }
     for session in &report.sessions {
-        findings.extend(findings::of_pseudowire(session));
+        findings.extend(findings::check_pseudowire(session));
     }
     if wire.rx_frames == 0 {
         let remedy =

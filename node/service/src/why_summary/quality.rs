@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shared_loss_points_to_the_carrier_and_past_loss_is_no_fault() {
+    fn shared_loss_blames_the_carrier_and_past_loss_is_not_a_fault() {
         let clock = Clock {
             now_unix_s: 72_000,
             offset: time::UtcOffset::UTC,

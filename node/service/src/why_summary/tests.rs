@@ -22,7 +22,7 @@ fn call(minutes_ago: u64, side: &str, cause: &str) -> PastCall {
     }
 }
 
-fn told(change: impl FnOnce(&mut WhyReport)) -> Story {
+fn summary_of_report(change: impl FnOnce(&mut WhyReport)) -> Story {
     let mut report = WhyReport {
         now_unix_s: NOW,
         together: 1,
@@ -30,7 +30,7 @@ fn told(change: impl FnOnce(&mut WhyReport)) -> Story {
     };
     change(&mut report);
     report.sessions_total = report.sessions.len() as u64;
-    tell(
+    summarize(
         "ada",
         &report,
         Clock {
@@ -52,11 +52,11 @@ fn healthy() -> SessionInfo {
     }
 }
 
-fn of_changed(change: impl FnOnce(&mut SessionInfo, &mut Diagnosis)) -> Story {
+fn summary_of_session(change: impl FnOnce(&mut SessionInfo, &mut Diagnosis)) -> Story {
     let (mut session, mut diagnosis) = (healthy(), Diagnosis::default());
     change(&mut session, &mut diagnosis);
     session.diagnosis = Some(diagnosis);
-    told(|report| report.sessions = vec![session])
+    summary_of_report(|report| report.sessions = vec![session])
 }
 
 fn dropped(reason: &str, seconds_ago: u64) -> Vec<DropCount> {
@@ -68,7 +68,7 @@ fn dropped(reason: &str, seconds_ago: u64) -> Vec<DropCount> {
 }
 
 #[track_caller]
-fn assert_says(story: &Story, fault: &str, note: &str) {
+fn assert_fault_and_note(story: &Story, fault: &str, note: &str) {
     assert!(
         story.fault.contains(fault) && story.notes.join("\n").contains(note),
         "{story:?}"
@@ -76,46 +76,46 @@ fn assert_says(story: &Story, fault: &str, note: &str) {
 }
 
 #[test]
-fn nothing_is_wrong_only_with_a_healthy_session() {
-    let story = of_changed(|_, _| {});
+fn only_a_healthy_session_is_reported_as_fault_free() {
+    let story = summary_of_session(|_, _| {});
     assert_eq!(
         story.headline,
         "ada has been online since 07:00 (1h 00m ago) with 100.64.0.9."
     );
     assert!(story.fault.starts_with("nothing is wrong") && story.notes.is_empty());
 
-    let story = of_changed(|_, found| found.portals = vec!["unpaid".to_owned()]);
-    assert_says(&story, "account", "walled garden: the filter unpaid redirects");
-    let story = of_changed(|_, found| found.denying_by_default = vec!["nas-filter-rule".to_owned()]);
-    assert_says(
+    let story = summary_of_session(|_, found| found.portals = vec!["unpaid".to_owned()]);
+    assert_fault_and_note(&story, "account", "walled garden: the filter unpaid redirects");
+    let story = summary_of_session(|_, found| found.denying_by_default = vec!["nas-filter-rule".to_owned()]);
+    assert_fault_and_note(
         &story,
         "account",
         "walled garden: the filter that RADIUS sent denies",
     );
-    let story = of_changed(|_, found| found.unknown_filter = "gone".to_owned());
-    assert_says(&story, "the provider's network", "no filter gone");
-    let story = of_changed(|_, found| found.dropped = dropped("source_address", 3));
-    assert_says(&story, "router", "7 packets dropped by the source address check");
-    let story = of_changed(|session, _| session.dns_servers.clear());
-    assert_says(&story, "the provider's network", "no DNS server");
-    let story = of_changed(|_, found| found.is_ipcp_down = true);
-    assert_says(&story, "router", "IPCP is not open");
-    let story = of_changed(|_, found| found.unacknowledged = 2);
-    assert_says(&story, "the carrier", "2 unacknowledged control messages");
-    let story = of_changed(|session, _| {
+    let story = summary_of_session(|_, found| found.unknown_filter = "gone".to_owned());
+    assert_fault_and_note(&story, "the provider's network", "no filter gone");
+    let story = summary_of_session(|_, found| found.dropped = dropped("source_address", 3));
+    assert_fault_and_note(&story, "router", "7 packets dropped by the source address check");
+    let story = summary_of_session(|session, _| session.dns_servers.clear());
+    assert_fault_and_note(&story, "the provider's network", "no DNS server");
+    let story = summary_of_session(|_, found| found.is_ipcp_down = true);
+    assert_fault_and_note(&story, "router", "IPCP is not open");
+    let story = summary_of_session(|_, found| found.unacknowledged = 2);
+    assert_fault_and_note(&story, "the carrier", "2 unacknowledged control messages");
+    let story = summary_of_session(|session, _| {
         (session.rate_down_bits_per_second, session.tx_rate_bits_per_second) = (1_000_000, Some(950_000))
     });
-    assert_says(&story, "rate limit", "downstream rate limit of 1 Mbit/s");
-    let story = of_changed(|session, found| {
+    assert_fault_and_note(&story, "rate limit", "downstream rate limit of 1 Mbit/s");
+    let story = summary_of_session(|session, found| {
         (session.rate_up_bits_per_second, found.dropped) = (64_000, dropped("rate_up", 0))
     });
-    assert_says(&story, "rate limit", "upstream rate limit of 64 kbit/s");
+    assert_fault_and_note(&story, "rate limit", "upstream rate limit of 64 kbit/s");
 }
 
 #[test]
-fn the_lowest_of_the_rate_limit_and_the_shares_is_blamed() {
+fn lowest_of_rate_limit_and_aggregate_shares_is_blamed() {
     let story = |limit, is_shaped| {
-        of_changed(|session, found| {
+        summary_of_session(|session, found| {
             let aggregate = |(name, share): (&str, _)| holdfast_management::api::SessionAggregate {
                 name: name.to_owned(),
                 share_down_bits_per_second: share,
@@ -131,45 +131,47 @@ fn the_lowest_of_the_rate_limit_and_the_shares_is_blamed() {
             (session.rate_down_bits_per_second, found.is_shaped) = (limit, is_shaped);
         })
     };
-    assert_says(
+    assert_fault_and_note(
         &story(0, true),
         "aggregate rate",
         "shop is full downstream, and limits the session to 5 Mbit/s",
     );
-    assert_says(
+    assert_fault_and_note(
         &story(8_000_000, false),
         "no current fault",
         "less than its share of 5 Mbit/s",
     );
-    assert_says(&story(1_000_000, true), "rate limit", "rate limit of 1 Mbit/s");
+    assert_fault_and_note(&story(1_000_000, true), "rate limit", "rate limit of 1 Mbit/s");
 }
 
 #[test]
-fn what_is_old_harmless_or_unknown_is_mentioned_but_not_blamed() {
-    let story = of_changed(|_, found| found.dropped = dropped("too_big", 7_200));
-    assert_says(&story, "no current fault", "most recently about 2h 00m ago");
-    let story = of_changed(|_, found| found.dropped = dropped("ipv6_link_scope", 0));
-    assert_says(&story, "no current fault", "normal");
-    let story = of_changed(|session, _| session.filters = vec!["no-smtp".to_owned()]);
-    assert_says(&story, "no current fault", "Filters apply: no-smtp");
-    let story = of_changed(|_, found| found.missing_nodes = vec![3]);
-    assert_says(&story, "no current fault", "Node 3 did not answer");
-    let story = of_changed(|session, _| {
+fn old_harmless_or_uncertain_findings_are_notes_not_faults() {
+    let story = summary_of_session(|_, found| found.dropped = dropped("too_big", 7_200));
+    assert_fault_and_note(&story, "no current fault", "most recently about 2h 00m ago");
+    let story = summary_of_session(|_, found| found.dropped = dropped("ipv6_link_scope", 0));
+    assert_fault_and_note(&story, "no current fault", "normal");
+    let story = summary_of_session(|session, _| session.filters = vec!["no-smtp".to_owned()]);
+    assert_fault_and_note(&story, "no current fault", "Filters apply: no-smtp");
+    let story = summary_of_session(|_, found| found.missing_nodes = vec![3]);
+    assert_fault_and_note(&story, "no current fault", "Node 3 did not answer");
+    let story = summary_of_session(|session, _| {
         (session.tx_rate_bits_per_second, session.rx_rate_bits_per_second) = (Some(9_000), Some(0))
     });
-    assert_says(&story, "no current fault", "none come back");
+    assert_fault_and_note(&story, "no current fault", "none come back");
 }
 
 #[test]
-fn switched_sessions_and_sites_need_no_dns_server_from_us() {
-    let story =
-        of_changed(|session, _| (session.onward, session.dns_servers) = ("shops".to_owned(), Vec::new()));
-    assert_says(&story, "no current fault", "switched to another LNS: shops");
-    let story = of_changed(|session, found| {
+fn switched_sessions_and_sites_need_no_dns_server() {
+    let story = summary_of_session(|session, _| {
+        (session.onward, session.dns_servers) = ("shops".to_owned(), Vec::new())
+    });
+    assert_fault_and_note(&story, "no current fault", "switched to another LNS: shops");
+    let story = summary_of_session(|session, found| {
         (session.onward, found.unacknowledged_by_next_lns) = ("shops".to_owned(), 1)
     });
-    assert_says(&story, "the next LNS", "1 unacknowledged control message");
-    let story = of_changed(|session, _| (session.site, session.dns_servers) = ("hq".to_owned(), Vec::new()));
+    assert_fault_and_note(&story, "the next LNS", "1 unacknowledged control message");
+    let story =
+        summary_of_session(|session, _| (session.site, session.dns_servers) = ("hq".to_owned(), Vec::new()));
     assert!(
         story.headline.starts_with("Site hq has been online") && story.notes.is_empty(),
         "{story:?}"
@@ -180,27 +182,27 @@ fn switched_sessions_and_sites_need_no_dns_server_from_us() {
         last_end: "no answer".to_owned(),
         ..SiteInfo::default()
     };
-    assert_says(
-        &told(|report| report.site = Some(site)),
+    assert_fault_and_note(
+        &summary_of_report(|report| report.site = Some(site)),
         "the remote site",
         "no answer",
     );
 }
 
 #[test]
-fn a_sick_node_and_repeated_disconnects_are_faults_of_a_session_that_is_online() {
-    let story = told(|report| {
+fn online_session_reports_node_problems_and_repeated_disconnects() {
+    let story = summary_of_report(|report| {
         report.sessions = vec![healthy()];
         report.hindrances = vec!["this node has no route to the core".to_owned()];
     });
-    assert_says(&story, "the provider's network", "no route to the core");
-    let story = told(|report| {
+    assert_fault_and_note(&story, "the provider's network", "no route to the core");
+    let story = summary_of_report(|report| {
         report.sessions = vec![healthy()];
         report.past = (1..=4)
             .map(|hour| call(hour * 60, "line", "the line was lost"))
             .collect();
     });
-    assert_says(&story, "side line", "disconnected 4 times in the last 24 hours");
+    assert_fault_and_note(&story, "side line", "disconnected 4 times in the last 24 hours");
 }
 
 #[test]
@@ -210,8 +212,8 @@ fn every_session_of_a_user_is_examined() {
         dns_servers: Vec::new(),
         ..healthy()
     };
-    let story = told(|report| report.sessions = vec![healthy(), second]);
-    assert_says(
+    let story = summary_of_report(|report| report.sessions = vec![healthy(), second]);
+    assert_fault_and_note(
         &story,
         "the provider's network",
         "Session 0/2: The subscriber was given no DNS server",
@@ -219,8 +221,8 @@ fn every_session_of_a_user_is_examined() {
 }
 
 #[test]
-fn several_subscribers_are_announced_first_and_listed() {
-    let story = told(|report| {
+fn several_matching_subscribers_are_counted_and_listed() {
+    let story = summary_of_report(|report| {
         let online = Subscriber {
             user: "ada@a".to_owned(),
             state: "online".to_owned(),
@@ -250,7 +252,7 @@ fn several_subscribers_are_announced_first_and_listed() {
 #[test]
 fn a_call_that_is_negotiating_is_shown_with_its_phase() {
     let connecting = |phase: &str, age_seconds, problem| {
-        of_changed(|session, found| {
+        summary_of_session(|session, found| {
             (session.state, session.age_seconds) = ("negotiating".to_owned(), age_seconds);
             (found.phase, found.problem) = (phase.to_owned(), problem);
         })
@@ -266,7 +268,7 @@ fn a_call_that_is_negotiating_is_shown_with_its_phase() {
         side_text: "RADIUS".to_owned(),
         ..Problem::default()
     };
-    assert_says(
+    assert_fault_and_note(
         &connecting("radius", 1, Some(problem)),
         "RADIUS",
         "Problem so far: discarded",
@@ -274,29 +276,29 @@ fn a_call_that_is_negotiating_is_shown_with_its_phase() {
 }
 
 #[test]
-fn a_router_that_is_off_is_recognised_by_the_lack_of_calls() {
-    let story = told(|report| report.past = vec![call(60, "router", "the router hung up")]);
+fn powered_off_cpe_is_inferred_from_the_lack_of_calls() {
+    let story = summary_of_report(|report| report.past = vec![call(60, "router", "the router hung up")]);
     assert_eq!(
         story.headline,
         "No call from ada since 07:00 (1h 00m ago), when the last session ended: the router hung up."
     );
     assert_eq!(story.fault, "router, line or carrier");
-    let story = told(|report| report.past = vec![call(1, "router", "the router hung up")]);
+    let story = summary_of_report(|report| report.past = vec![call(1, "router", "the router hung up")]);
     assert!(
         story.headline.starts_with("ada has been offline since 07:59"),
         "{story:?}"
     );
-    let story = told(|report| {
+    let story = summary_of_report(|report| {
         report.past = vec![call(60, "line", "the line was lost")];
         report.unnamed_call = Some(call(2, "router", "no PPP"));
     });
     assert!(!story.headline.contains("No call"), "{story:?}");
-    assert_says(&story, "side router", "A later call from the same line");
+    assert_fault_and_note(&story, "side router", "A later call from the same line");
 }
 
 #[test]
 fn an_outage_of_a_lac_is_not_blamed_on_one_line() {
-    let story = told(|report| {
+    let story = summary_of_report(|report| {
         report.past = vec![call(5, "line", "the carrier lost the line")];
         report.together = 212;
     });
@@ -310,7 +312,7 @@ fn an_outage_of_a_lac_is_not_blamed_on_one_line() {
 }
 
 #[test]
-fn another_day_is_named() {
+fn times_on_another_day_include_the_date() {
     let clock = Clock {
         now_unix_s: NOW,
         offset: UtcOffset::from_hms(2, 0, 0).expect("an offset"),

@@ -2,7 +2,7 @@
 
 use clap::{Args, ValueEnum};
 use holdfast_config::Digest;
-use holdfast_lns::rows::v3::{CookieLength, Dialling};
+use holdfast_lns::rows::v3::{CookieLength, DialSettings};
 use holdfast_protocol::v3::{Offer, Transport};
 
 use super::{CliError, parse_name};
@@ -51,12 +51,12 @@ fn parse_cookie(text: &str) -> Result<CookieLength, &'static str> {
 
 impl V3Args {
     /// Validates the arguments and returns the L2TPv3 settings, or `None` if the call uses only L2TPv2.
-    pub(super) fn dialling(
+    pub(super) fn into_dial_settings(
         self,
         user: &str,
         has_secret: bool,
         is_outgoing: bool,
-    ) -> Result<Option<Dialling>, CliError> {
+    ) -> Result<Option<DialSettings>, CliError> {
         let usage = |text: &str| Err(CliError::Usage(text.to_owned()));
         let (fallback, is_over_ip) = (
             self.versions.contains(&2),
@@ -78,7 +78,7 @@ impl V3Args {
             DigestArg::Sha1 => Digest::Sha1,
             DigestArg::None => Digest::None,
         });
-        Ok(Some(Dialling {
+        Ok(Some(DialSettings {
             offer: Offer {
                 digest: Digest::algorithm(digest, has_secret),
                 fallback,

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use holdfast_cluster::NodeId;
-use holdfast_runtime::peers::certificate_authority::{Authority, Validity};
+use holdfast_runtime::peers::certificate_authority::{CertificateAuthority, Validity};
 use holdfast_runtime::peers::credentials;
 use time::OffsetDateTime;
 use zeroize::Zeroizing;
@@ -38,7 +38,7 @@ pub fn certificate(args: &CertificateArgs) -> Result<(), CliError> {
     let existing = args
         .nodes
         .iter()
-        .flat_map(|node| names(*node))
+        .flat_map(|node| file_names(*node))
         .map(|name| args.dir.join(name))
         .find(|path| path.exists());
     if let Some(existing) = existing.filter(|_| !args.replace) {
@@ -47,7 +47,7 @@ pub fn certificate(args: &CertificateArgs) -> Result<(), CliError> {
             existing.display()
         )));
     }
-    let authority = open(&args.dir)?;
+    let authority = open_authority(&args.dir)?;
     let now = OffsetDateTime::now_utc();
     let validity = args
         .days
@@ -58,22 +58,22 @@ pub fn certificate(args: &CertificateArgs) -> Result<(), CliError> {
             .issue(id, validity)
             .map_err(|error| CliError::Failure(format!("cannot create a certificate: {error}")))?;
         let ca = args.dir.join("ca.pem");
-        credentials::is_issued_by(&ca, &issued.certificate, id).map_err(|text| {
+        credentials::verify_issued_by(&ca, &issued.certificate, id).map_err(|text| {
             let dir = args.dir.display();
             CliError::Failure(format!("{dir}/ca.key does not match {dir}/ca.pem: {text}"))
         })?;
-        let [certificate, key] = names(*node).map(|name| args.dir.join(name));
-        put(&key, issued.key.as_bytes(), 0o600)?;
-        put(&certificate, issued.certificate.as_bytes(), 0o644)?;
+        let [certificate, key] = file_names(*node).map(|name| args.dir.join(name));
+        write_atomically(&key, issued.key.as_bytes(), 0o600)?;
+        write_atomically(&certificate, issued.certificate.as_bytes(), 0o644)?;
     }
     output::print(instructions(args, validity))
 }
 
-fn names(node: u32) -> [String; 2] {
+fn file_names(node: u32) -> [String; 2] {
     [format!("node-{node}.pem"), format!("node-{node}.key")]
 }
 
-fn open(dir: &Path) -> Result<Authority, CliError> {
+fn open_authority(dir: &Path) -> Result<CertificateAuthority, CliError> {
     let (ca, key) = (dir.join("ca.pem"), dir.join("ca.key"));
     let id = credentials::cluster_of_ca(&ca).map_err(CliError::Failure)?;
     let read = |path: &Path| {
@@ -86,7 +86,7 @@ fn open(dir: &Path) -> Result<Authority, CliError> {
         })
     };
     let pem = Zeroizing::new(read(&key)?);
-    Authority::open(&id, read(&ca)?, &pem).map_err(|error| {
+    CertificateAuthority::open(&id, read(&ca)?, &pem).map_err(|error| {
         CliError::Failure(format!(
             "{} does not contain a private key: {error}",
             key.display()
@@ -95,7 +95,7 @@ fn open(dir: &Path) -> Result<Authority, CliError> {
 }
 
 /// Writes a temporary file and renames it, so that `path` is never partly written.
-fn put(path: &Path, octets: &[u8], mode: u32) -> Result<(), CliError> {
+fn write_atomically(path: &Path, octets: &[u8], mode: u32) -> Result<(), CliError> {
     let beside = path.with_extension("new");
     let written = || -> std::io::Result<()> {
         match fs::remove_file(&beside) {

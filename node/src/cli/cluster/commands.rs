@@ -1,7 +1,7 @@
 //! `holdfast cluster status`, `drain`, `undrain`, `rebalance`, `add`, `remove`.
 
 use holdfast_cluster::NodeId;
-use holdfast_management::api::{ClusterOrder, ClusterStatus, NodeStatus, Reply, Request};
+use holdfast_management::api::{ClusterOperation, ClusterStatus, NodeStatus, Reply, Request};
 use holdfast_service::human;
 use time::OffsetDateTime;
 
@@ -9,36 +9,36 @@ use crate::cli::output::list::{Format, List};
 use crate::cli::output::text_table::Align::{Left, Right};
 use crate::cli::output::text_table::TextTable;
 use crate::cli::output::{self, Output};
-use crate::cli::query::{ask, unexpected};
+use crate::cli::query::{request_reply, unexpected_reply};
 use crate::cli::{CliError, NodeArgs};
 
 /// Prints the cluster status. The CSV format contains only the members.
 pub fn status(node: &NodeArgs, format: Format) -> Result<(), CliError> {
-    let show = ClusterOrder::Show;
+    let show = ClusterOperation::Show;
     if !format.csv {
-        return order(node, show, format.json);
+        return send_command(node, show, format.json);
     }
-    let Reply::Cluster(status) = ask(node, Request::Cluster { order: show })? else {
-        return Err(unexpected());
+    let Reply::Cluster(status) = request_reply(node, Request::Cluster { order: show })? else {
+        return Err(unexpected_reply());
     };
     List::new(format, "member", columns(), row).all(&status.nodes)
 }
 
 /// Sends a cluster command, and prints the resulting cluster status.
-pub fn order(node: &NodeArgs, order: ClusterOrder, json: bool) -> Result<(), CliError> {
-    request(node, Request::Cluster { order }, json)
+pub fn send_command(node: &NodeArgs, order: ClusterOperation, json: bool) -> Result<(), CliError> {
+    send_request(node, Request::Cluster { order }, json)
 }
 
 /// Sends any request whose reply is the cluster status, and prints that status.
-pub fn request(node: &NodeArgs, request: Request, json: bool) -> Result<(), CliError> {
-    let Reply::Cluster(status) = ask(node, request)? else {
-        return Err(unexpected());
+pub fn send_request(node: &NodeArgs, request: Request, json: bool) -> Result<(), CliError> {
+    let Reply::Cluster(status) = request_reply(node, request)? else {
+        return Err(unexpected_reply());
     };
     if json {
         return output::print_json(&status);
     }
     let mut output = Output::new();
-    head(&status, &mut output)?;
+    print_header(&status, &mut output)?;
     let mut table = columns();
     for node in &status.nodes {
         table.row(row(node), &mut output)?;
@@ -69,7 +69,7 @@ fn columns() -> TextTable<12> {
     ])
 }
 
-fn head(status: &ClusterStatus, output: &mut Output) -> Result<(), CliError> {
+fn print_header(status: &ClusterStatus, output: &mut Output) -> Result<(), CliError> {
     let leader = match status.leader {
         NodeId::NONE => {
             "NO LEADER: existing sessions stay up, but nothing can be set up, closed or acknowledged"
@@ -138,8 +138,8 @@ fn row(node: &NodeStatus) -> [String; 12] {
         node.groups.to_string(),
         node.tunnels.to_string(),
         node.sessions.to_string(),
-        entries(node.applied),
-        entries(node.behind),
+        format_entry_count(node.applied),
+        format_entry_count(node.behind),
         node.round_trip_us
             .map_or_else(human::dash, |time| format!("{:.1} ms", time as f64 / 1e3)),
         node.program.clone(),
@@ -148,6 +148,6 @@ fn row(node: &NodeStatus) -> [String; 12] {
 }
 
 /// Formats a number of log entries, or `-` for a node that has never reported one.
-fn entries(number: Option<u64>) -> String {
+fn format_entry_count(number: Option<u64>) -> String {
     number.map_or_else(human::dash, |number| number.to_string())
 }

@@ -6,14 +6,14 @@ use holdfast_service::finalization;
 use holdfast_service::why_summary::Clock;
 
 use crate::cli::output::{self, Output};
-use crate::cli::query::{ask, unexpected};
+use crate::cli::query::{request_reply, unexpected_reply};
 use crate::cli::{CliError, NodeArgs};
 
 /// Finalizes the upgrade and prints the result.
 pub fn finalize(node: &NodeArgs, json: bool) -> Result<(), CliError> {
-    let done = match ask(node, Request::Finalize) {
+    let done = match request_reply(node, Request::Finalize) {
         Ok(Reply::Finalized(done)) => done,
-        Ok(_) => return Err(unexpected()),
+        Ok(_) => return Err(unexpected_reply()),
         Err(CliError::Client(ClientError::Refused(error))) if error.code == ErrorCode::BadRequest => {
             let text =
                 "the upgrade was not finalized: this node still runs an older release; restart it first";

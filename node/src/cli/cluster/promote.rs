@@ -4,7 +4,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use holdfast_management::api::{ClientError, ClusterOrder, ClusterStatus, NodeStatus, Reply, Request};
+use holdfast_management::api::{ClientError, ClusterOperation, ClusterStatus, NodeStatus, Reply, Request};
 use holdfast_protocol::Group;
 use holdfast_service::human;
 
@@ -12,7 +12,7 @@ use crate::cli::{CliError, NodeArgs, output, query};
 
 /// Long enough for a restart with the largest session table.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(180);
-const POLL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Options of `cluster promote`.
 #[derive(Debug, Args)]
@@ -29,9 +29,9 @@ pub struct PromoteArgs {
 
 /// Promotes the node, and waits until it owns all tunnel groups.
 pub fn promote(args: &PromoteArgs) -> Result<(), CliError> {
-    ask(&args.node, ClusterOrder::Promote { force: args.force }).map_err(|error| match error {
+    send_command(&args.node, ClusterOperation::Promote { force: args.force }).map_err(|error| match error {
         CliError::Client(ClientError::NoDaemon(_)) => {
-            output::complain(
+            output::print_stderr(
                 "holdfast: promote needs a running node; for a stopped one, use \"holdfast cluster recover\"",
             );
             error
@@ -40,9 +40,9 @@ pub fn promote(args: &PromoteArgs) -> Result<(), CliError> {
     })?;
     let deadline = Instant::now() + RESTART_TIMEOUT;
     while Instant::now() < deadline {
-        sleep(POLL);
+        sleep(POLL_INTERVAL);
         // Errors are expected while the daemon restarts.
-        let status = ask(&args.node, ClusterOrder::Show).unwrap_or_default();
+        let status = send_command(&args.node, ClusterOperation::Show).unwrap_or_default();
         match promoted(&status) {
             Some(_) if args.json => return output::print_json(&status),
             Some(own) => return output::print(next_steps(own)),
@@ -55,10 +55,10 @@ pub fn promote(args: &PromoteArgs) -> Result<(), CliError> {
     )))
 }
 
-fn ask(node: &NodeArgs, order: ClusterOrder) -> Result<ClusterStatus, CliError> {
-    match query::ask(node, Request::Cluster { order })? {
+fn send_command(node: &NodeArgs, order: ClusterOperation) -> Result<ClusterStatus, CliError> {
+    match query::request_reply(node, Request::Cluster { order })? {
         Reply::Cluster(status) => Ok(*status),
-        _ => Err(query::unexpected()),
+        _ => Err(query::unexpected_reply()),
     }
 }
 

@@ -14,7 +14,7 @@ use holdfast_cluster::replica::{Others, Repair, RepairError, Survivor};
 use holdfast_config::Config;
 use holdfast_io::process::host;
 use holdfast_management::api::TableFailure;
-use holdfast_operator::recovery::member_check::{self, Addresses, WithoutDns};
+use holdfast_operator::recovery::member_check::{self, Addresses, OnDnsFailure};
 use holdfast_operator::recovery::{self, hold_down};
 use holdfast_protocol::TunnelId;
 use holdfast_service::human;
@@ -44,7 +44,7 @@ pub struct RecoverArgs {
 }
 
 /// What a recovery would do, based on the node's Raft log and the state of the other members.
-struct Plan {
+struct RecoveryPlan {
     node: NodeId,
     folder: PathBuf,
     /// The other members, which the recovery removes.
@@ -65,7 +65,7 @@ struct Plan {
 
 /// Prints the recovery plan and what may be lost. Performs the recovery only with `--force`.
 pub fn recover(args: &RecoverArgs) -> Result<(), CliError> {
-    let config = crate::cli::load(&args.config)?;
+    let config = crate::cli::load_config(&args.config)?;
     let folder = config.node.data_dir.clone();
     let repair = Repair::new(args.before, args.drop_tunnel.clone());
     let survivor = read(&config, &repair);
@@ -103,7 +103,7 @@ pub fn recover(args: &RecoverArgs) -> Result<(), CliError> {
             folder.display()
         ))
     })?;
-    let generation = recovery::begin_alone(&config, survivor);
+    let generation = recovery::become_only_member(&config, survivor);
     let generation = generation.map_err(|error| failure(&folder, &error))?;
     show(args, &plan, Some((generation, &backup)))
 }
@@ -132,7 +132,7 @@ fn read(config: &Config, repair: &Repair) -> Result<Survivor<DiskLog>, ReadError
     if !folder.is_dir() {
         return Err(ReadError::Missing);
     }
-    host::keep_files_private();
+    host::set_private_umask();
     // Switch to the daemon's user, because the daemon could not open files that root has created.
     if let Ok(lock) = fs::metadata(folder.join(LOCK_FILE))
         && geteuid().is_root()
@@ -150,20 +150,20 @@ fn read(config: &Config, repair: &Repair) -> Result<Survivor<DiskLog>, ReadError
     Ok(survivor?)
 }
 
-fn plan(config: &Config, survivor: &Survivor<DiskLog>, repair: Repair) -> Result<Plan, String> {
+fn plan(config: &Config, survivor: &Survivor<DiskLog>, repair: Repair) -> Result<RecoveryPlan, String> {
     let node = config.node.id;
     let all = survivor.members().all();
     let lost: Vec<NodeId> = all.into_iter().filter(|member| *member != node).collect();
     let addresses = member_check::addresses(config, &lost)?;
-    names_lead_somewhere(config, &addresses)?;
-    let mut answering = member_check::answering(&addresses, WithoutDns::MayRun);
+    check_dns_works(config, &addresses)?;
+    let mut answering = member_check::reachable_members(&addresses, OnDnsFailure::MayRun);
     let frozen = match repair.is_empty() || answering.is_empty() {
         true => BTreeSet::new(),
-        false => member_check::frozen(config, &answering)?,
+        false => member_check::frozen_members(config, &answering)?,
     };
     answering.retain(|node, _| !frozen.contains(node));
     let (term, index) = survivor.last();
-    Ok(Plan {
+    Ok(RecoveryPlan {
         node,
         folder: config.node.data_dir.clone(),
         lost,
@@ -181,7 +181,7 @@ fn plan(config: &Config, survivor: &Survivor<DiskLog>, repair: Repair) -> Result
 
 /// Fails if this node's own DNS name does not resolve. In that case, a failed lookup of another member does
 /// not show that the member is down.
-fn names_lead_somewhere(config: &Config, others: &Addresses) -> Result<(), String> {
+fn check_dns_works(config: &Config, others: &Addresses) -> Result<(), String> {
     let has_names = others.values().any(|address| address.ip().is_none());
     let own = config.members.iter().find(|member| member.id == config.node.id);
     match own.filter(|_| has_names) {
@@ -194,8 +194,8 @@ fn names_lead_somewhere(config: &Config, others: &Addresses) -> Result<(), Strin
     }
 }
 
-impl Plan {
-    fn lost(&self) -> String {
+impl RecoveryPlan {
+    fn lost_ids(&self) -> String {
         let ids: Vec<String> = self.lost.iter().map(ToString::to_string).collect();
         ids.join(", ")
     }
@@ -270,14 +270,14 @@ impl Plan {
             self.tunnels,
             self.sessions,
             self.folder.display(),
-            self.lost(),
+            self.lost_ids(),
             human::duration(self.hold_down_s),
         )
     }
 
     fn next_steps(&self, backup: &Path) -> String {
         let node = self.node;
-        let lost = self.lost();
+        let lost = self.lost_ids();
         let Some(one) = self.lost.first() else {
             return format!(
                 "Recovery is complete. The previous data is saved in {}. Start the node.",
@@ -299,7 +299,7 @@ impl Plan {
     }
 }
 
-fn show(args: &RecoverArgs, plan: &Plan, done: Option<(u64, &Path)>) -> Result<(), CliError> {
+fn show(args: &RecoverArgs, plan: &RecoveryPlan, done: Option<(u64, &Path)>) -> Result<(), CliError> {
     if args.json {
         return output::print_json(&json!({
             "node": plan.node,

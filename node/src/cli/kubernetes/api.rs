@@ -20,13 +20,13 @@ use tokio_rustls::TlsConnector;
 use zeroize::Zeroizing;
 
 /// The directory in which Kubernetes mounts the pod's service account.
-const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
-const PATIENCE: Duration = Duration::from_secs(20);
+const SERVICE_ACCOUNT_DIR: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// The maximum size of a response. A Secret holds at most 1 MiB, and is sent in base64.
-const ANSWER_MAX: usize = 4 * 1024 * 1024;
+const RESPONSE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// A Kubernetes API client with the permissions of this pod's service account.
-pub struct Api {
+pub struct KubernetesClient {
     host: String,
     port: u16,
     tls: Arc<ClientConfig>,
@@ -34,7 +34,7 @@ pub struct Api {
     token: Zeroizing<String>,
 }
 
-impl Api {
+impl KubernetesClient {
     /// Creates the client from the pod's environment variables and service account files.
     pub fn of_pod() -> Result<Self, String> {
         let variable = |name: &str| {
@@ -46,7 +46,7 @@ impl Api {
             })
         };
         let read = |name: &str| {
-            let file = Path::new(ACCOUNT).join(name);
+            let file = Path::new(SERVICE_ACCOUNT_DIR).join(name);
             let text = fs::read_to_string(&file).map_err(|error| {
                 format!(
                     "cannot read {}: {error}; the pod needs a service account",
@@ -56,7 +56,7 @@ impl Api {
             Ok::<_, String>(text.trim().to_owned())
         };
         let mut roots = RootCertStore::empty();
-        for certificate in pem::certificates(&Path::new(ACCOUNT).join("ca.crt"))? {
+        for certificate in pem::certificates(&Path::new(SERVICE_ACCOUNT_DIR).join("ca.crt"))? {
             roots.add(certificate).map_err(|error| error.to_string())?;
         }
         let tls = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
@@ -83,37 +83,43 @@ impl Api {
 
     /// Reads an object. Returns `None` if it does not exist.
     pub async fn read(&self, path: &str) -> Result<Option<Value>, String> {
-        match self.ask(Method::GET, path, None).await? {
+        match self.request_with_timeout(Method::GET, path, None).await? {
             (StatusCode::OK, object) => Ok(Some(object)),
             (StatusCode::NOT_FOUND, _) => Ok(None),
-            (status, answer) => Err(refusal("read", path, status, &answer)),
+            (status, answer) => Err(rejection_message("read", path, status, &answer)),
         }
     }
 
     /// Creates an object in the collection at `path`.
     pub async fn create(&self, path: &str, object: &Value) -> Result<(), String> {
-        match self.ask(Method::POST, path, Some(object)).await? {
+        match self
+            .request_with_timeout(Method::POST, path, Some(object))
+            .await?
+        {
             (StatusCode::CREATED, _) => Ok(()),
-            (status, answer) => Err(refusal("create an object in", path, status, &answer)),
+            (status, answer) => Err(rejection_message("create an object in", path, status, &answer)),
         }
     }
 
     /// Deletes an object without a grace period. Succeeds if the object no longer exists.
     pub async fn delete(&self, path: &str) -> Result<(), String> {
         let at_once = json!({ "apiVersion": "v1", "kind": "DeleteOptions", "gracePeriodSeconds": 0 });
-        match self.ask(Method::DELETE, path, Some(&at_once)).await? {
+        match self
+            .request_with_timeout(Method::DELETE, path, Some(&at_once))
+            .await?
+        {
             (StatusCode::OK | StatusCode::ACCEPTED | StatusCode::NOT_FOUND, _) => Ok(()),
-            (status, answer) => Err(refusal("delete", path, status, &answer)),
+            (status, answer) => Err(rejection_message("delete", path, status, &answer)),
         }
     }
 
-    async fn ask(
+    async fn request_with_timeout(
         &self,
         method: Method,
         path: &str,
         body: Option<&Value>,
     ) -> Result<(StatusCode, Value), String> {
-        timeout(PATIENCE, self.exchange(method, path, body))
+        timeout(REQUEST_TIMEOUT, self.send_request(method, path, body))
             .await
             .unwrap_or_else(|_| {
                 Err(format!(
@@ -123,7 +129,7 @@ impl Api {
             })
     }
 
-    async fn exchange(
+    async fn send_request(
         &self,
         method: Method,
         path: &str,
@@ -160,13 +166,15 @@ impl Api {
             .map_err(|error| away(&error))?;
         let answer = sender.send_request(request).await.map_err(|error| away(&error))?;
         let status = answer.status();
-        let text = Limited::new(answer.into_body(), ANSWER_MAX).collect().await;
+        let text = Limited::new(answer.into_body(), RESPONSE_BYTES_MAX)
+            .collect()
+            .await;
         let text = text.map_err(|error| away(&error))?.to_bytes();
         Ok((status, serde_json::from_slice(&text).unwrap_or_default()))
     }
 }
 
-fn refusal(what: &str, path: &str, status: StatusCode, answer: &Value) -> String {
+fn rejection_message(what: &str, path: &str, status: StatusCode, answer: &Value) -> String {
     let why = answer["message"].as_str().unwrap_or("no reason given");
     format!("the Kubernetes API server rejected the request to {what} {path}: {status}: {why}")
 }

@@ -10,15 +10,15 @@ use clap::Args;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::api::Api;
-use super::in_pod;
+use super::api::KubernetesClient;
+use super::run_in_pod;
 use crate::cli::CliError;
 
 /// The maximum number of members in a cluster.
 const MEMBERS_MAX: usize = 9;
 /// How long to wait for Kubernetes to mark a lost node as not ready.
-const SILENCE: Duration = Duration::from_secs(90);
-const LOOK: Duration = Duration::from_secs(2);
+const NOT_READY_TIMEOUT: Duration = Duration::from_secs(90);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The arguments of `holdfast cluster lost`.
 #[derive(Debug, Args)]
@@ -32,16 +32,19 @@ pub struct LostArgs {
 
 /// Deletes the pods on the lost Kubernetes nodes, and the claims to local volumes of those nodes.
 pub fn lost(args: &LostArgs) -> Result<(), CliError> {
-    in_pod(async |api| free(args, api).await)
+    run_in_pod(async |api| delete_stranded_resources(args, api).await)
 }
 
-async fn free(LostArgs { name, nodes }: &LostArgs, api: &Api) -> Result<String, String> {
-    let members: Vec<Member> = (0..MEMBERS_MAX)
-        .map(|number| Member::of(api, name, number))
+async fn delete_stranded_resources(
+    LostArgs { name, nodes }: &LostArgs,
+    api: &KubernetesClient,
+) -> Result<String, String> {
+    let members: Vec<MemberResources> = (0..MEMBERS_MAX)
+        .map(|number| MemberResources::new(api, name, number))
         .collect();
     for node in nodes {
-        if !left_at(api, &members, node).await?.is_empty() {
-            await_silence(api, node).await?;
+        if !stranded_resources(api, &members, node).await?.is_empty() {
+            wait_until_not_ready(api, node).await?;
         }
     }
     // Query again: a member may have started on another node during the wait.
@@ -50,7 +53,7 @@ async fn free(LostArgs { name, nodes }: &LostArgs, api: &Api) -> Result<String, 
         there += usize::from(api.read(&member.claim).await?.is_some());
     }
     for node in nodes {
-        lost.extend(left_at(api, &members, node).await?);
+        lost.extend(stranded_resources(api, &members, node).await?);
     }
     let disks = lost
         .iter()
@@ -74,7 +77,11 @@ async fn free(LostArgs { name, nodes }: &LostArgs, api: &Api) -> Result<String, 
 
 /// Returns whether a surviving member is ready, which requires a quorum. Without the lost members, it has one
 /// only after a promotion.
-async fn has_ready_survivor(api: &Api, members: &[Member], lost: &[String]) -> Result<bool, String> {
+async fn has_ready_survivor(
+    api: &KubernetesClient,
+    members: &[MemberResources],
+    lost: &[String],
+) -> Result<bool, String> {
     for member in members.iter().filter(|member| !lost.contains(&member.pod)) {
         if api.read(&member.pod).await?.is_some_and(|pod| is_ready(&pod)) {
             return Ok(true);
@@ -83,22 +90,26 @@ async fn has_ready_survivor(api: &Api, members: &[Member], lost: &[String]) -> R
     Ok(false)
 }
 
-async fn left_at(api: &Api, members: &[Member], node: &str) -> Result<Vec<String>, String> {
+async fn stranded_resources(
+    api: &KubernetesClient,
+    members: &[MemberResources],
+    node: &str,
+) -> Result<Vec<String>, String> {
     let mut left = Vec::new();
     for member in members {
-        left.extend(member.left_at(api, node).await?);
+        left.extend(member.stranded_on(api, node).await?);
     }
     Ok(left)
 }
 
 /// The API paths of one member's pod and volume claim.
-struct Member {
+struct MemberResources {
     pod: String,
     claim: String,
 }
 
-impl Member {
-    fn of(api: &Api, name: &str, number: usize) -> Self {
+impl MemberResources {
+    fn new(api: &KubernetesClient, name: &str, number: usize) -> Self {
         Self {
             pod: api.own(&format!("pods/{name}-{number}")),
             claim: api.own(&format!("persistentvolumeclaims/data-{name}-{number}")),
@@ -107,7 +118,7 @@ impl Member {
 
     /// Returns the API paths of this member's resources that are tied to `node`. The claim to a local volume
     /// is listed before the pod that uses it.
-    async fn left_at(&self, api: &Api, node: &str) -> Result<Vec<String>, String> {
+    async fn stranded_on(&self, api: &KubernetesClient, node: &str) -> Result<Vec<String>, String> {
         let claim = api.read(&self.claim).await?;
         let volume = claim
             .as_ref()
@@ -117,7 +128,7 @@ impl Member {
             None => None,
         };
         let pod = api.read(&self.pod).await?;
-        let has_disk = volume.is_some_and(|volume| is_disk_of(&volume, node));
+        let has_disk = volume.is_some_and(|volume| is_local_volume_of(&volume, node));
         let is_there = pod.as_ref().is_some_and(|pod| pod["spec"]["nodeName"] == node);
         let claim = has_disk.then(|| self.claim.clone());
         // A pod that waits for a volume of the lost node would wait forever.
@@ -127,8 +138,8 @@ impl Member {
 }
 
 /// Waits until `node` is no longer ready. Kubernetes takes almost a minute to detect a failed node.
-async fn await_silence(api: &Api, node: &str) -> Result<(), String> {
-    let until = Instant::now() + SILENCE;
+async fn wait_until_not_ready(api: &KubernetesClient, node: &str) -> Result<(), String> {
+    let until = Instant::now() + NOT_READY_TIMEOUT;
     while api
         .read(&format!("/api/v1/nodes/{node}"))
         .await?
@@ -140,7 +151,7 @@ async fn await_silence(api: &Api, node: &str) -> Result<(), String> {
                  lostNodes. To move members off a working node, use \"kubectl drain\""
             ));
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
@@ -155,7 +166,7 @@ fn is_ready(node_or_pod: &Value) -> bool {
 
 /// Returns whether the volume is available only on `node`. Storage drivers use different affinity labels, but
 /// the value is always the node's name.
-fn is_disk_of(volume: &Value, node: &str) -> bool {
+fn is_local_volume_of(volume: &Value, node: &str) -> bool {
     let is_there =
         |expression: &Value| expression["operator"] == "In" && expression["values"] == json!([node]);
     let terms = volume["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"].as_array();
@@ -171,27 +182,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_disk_is_known_by_its_node_and_a_network_volume_by_none() {
+    fn only_a_volume_with_affinity_to_one_node_is_local() {
         let volume = |key: &str, values: &[&str]| {
             let expression = json!({ "key": key, "operator": "In", "values": values });
             let terms = json!([{ "matchExpressions": [expression] }]);
             json!({ "spec": { "nodeAffinity": { "required": { "nodeSelectorTerms": terms } } } })
         };
         for key in ["kubernetes.io/hostname", "topology.topolvm.io/node"] {
-            assert!(is_disk_of(&volume(key, &["worker-2"]), "worker-2"));
-            assert!(!is_disk_of(&volume(key, &["worker-3"]), "worker-2"));
+            assert!(is_local_volume_of(&volume(key, &["worker-2"]), "worker-2"));
+            assert!(!is_local_volume_of(&volume(key, &["worker-3"]), "worker-2"));
         }
         let two = volume("kubernetes.io/hostname", &["worker-2", "worker-3"]);
-        assert!(!is_disk_of(&two, "worker-2"), "worker-3 has it too");
-        assert!(!is_disk_of(
+        assert!(!is_local_volume_of(&two, "worker-2"), "worker-3 has it too");
+        assert!(!is_local_volume_of(
             &volume("topology.kubernetes.io/zone", &["west"]),
             "worker-2"
         ));
-        assert!(!is_disk_of(&json!({ "spec": {} }), "worker-2"));
+        assert!(!is_local_volume_of(&json!({ "spec": {} }), "worker-2"));
     }
 
     #[test]
-    fn a_node_that_is_back_is_not_lost() {
+    fn node_is_ready_only_if_its_ready_condition_is_true() {
         let node =
             |status: &str| json!({ "status": { "conditions": [{ "type": "Ready", "status": status }] } });
         assert!(is_ready(&node("True")));

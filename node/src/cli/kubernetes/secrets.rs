@@ -8,13 +8,13 @@ use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use holdfast_cluster::NodeId;
 use holdfast_config::is_cluster_id;
-use holdfast_runtime::peers::certificate_authority::{Authority, Validity};
+use holdfast_runtime::peers::certificate_authority::{CertificateAuthority, Validity};
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 use zeroize::Zeroizing;
 
-use super::api::Api;
-use super::in_pod;
+use super::api::KubernetesClient;
+use super::run_in_pod;
 use crate::cli::CliError;
 
 /// The arguments of `holdfast cluster secrets`.
@@ -40,10 +40,10 @@ pub fn secrets(args: &SecretsArgs) -> Result<(), CliError> {
             args.id
         )));
     }
-    in_pod(async |api| make(args, api).await)
+    run_in_pod(async |api| create_missing_secrets(args, api).await)
 }
 
-async fn make(args: &SecretsArgs, api: &Api) -> Result<String, String> {
+async fn create_missing_secrets(args: &SecretsArgs, api: &KubernetesClient) -> Result<String, String> {
     let name = &args.name;
     if read(api, name).await?.is_some() {
         return Ok(format!("the Secret {name} already exists and was not changed"));
@@ -57,10 +57,11 @@ async fn make(args: &SecretsArgs, api: &Api) -> Result<String, String> {
                 ca.get(key)
                     .ok_or_else(|| format!("the Secret {ca_name} does not contain {key}"))
             };
-            Authority::open(&args.id, part("ca.pem")?.to_string(), part("ca.key")?).map_err(failed)?
+            CertificateAuthority::open(&args.id, part("ca.pem")?.to_string(), part("ca.key")?)
+                .map_err(failed)?
         }
         None => {
-            let authority = Authority::new(&args.id, validity).map_err(failed)?;
+            let authority = CertificateAuthority::new(&args.id, validity).map_err(failed)?;
             let ca = authority.issued();
             let parts = [
                 ("ca.pem".to_owned(), Zeroizing::new(ca.certificate)),
@@ -91,10 +92,10 @@ async fn make(args: &SecretsArgs, api: &Api) -> Result<String, String> {
 }
 
 /// The contents of a Secret, by key.
-type Parts = BTreeMap<String, Zeroizing<String>>;
+type SecretData = BTreeMap<String, Zeroizing<String>>;
 
 /// Reads a Secret. Returns `None` if it does not exist.
-async fn read(api: &Api, name: &str) -> Result<Option<Parts>, String> {
+async fn read(api: &KubernetesClient, name: &str) -> Result<Option<SecretData>, String> {
     let secret = api.read(&api.own(&format!("secrets/{name}"))).await?;
     let parts = secret.map(|secret| {
         decode(&secret).ok_or_else(|| format!("the Secret {name} contains data that is not UTF-8 text"))
@@ -102,7 +103,7 @@ async fn read(api: &Api, name: &str) -> Result<Option<Parts>, String> {
     parts.transpose()
 }
 
-async fn create(api: &Api, name: &str, parts: Parts) -> Result<(), String> {
+async fn create(api: &KubernetesClient, name: &str, parts: SecretData) -> Result<(), String> {
     let parts: BTreeMap<&str, &str> = parts
         .iter()
         .map(|(key, text)| (key.as_str(), text.as_str()))
@@ -116,9 +117,9 @@ async fn create(api: &Api, name: &str, parts: Parts) -> Result<(), String> {
     api.create(&api.own("secrets"), &secret).await
 }
 
-fn decode(secret: &Value) -> Option<Parts> {
+fn decode(secret: &Value) -> Option<SecretData> {
     let Some(data) = secret["data"].as_object() else {
-        return Some(Parts::new());
+        return Some(SecretData::new());
     };
     let part = |(key, value): (&String, &Value)| {
         let octets = STANDARD.decode(value.as_str()?).ok()?;
@@ -132,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn secrets_are_read_as_kubernetes_writes_them() {
+    fn secret_data_is_decoded_from_base64() {
         let secret = json!({ "data": { "ca.pem": "LS0tCg==", "empty": "" } });
         let parts = decode(&secret).expect("text");
         assert_eq!(parts["ca.pem"].as_str(), "---\n");

@@ -1,7 +1,7 @@
 //! Draws the loss, latency and throughput of a subscriber line or a LAC as a graph in the terminal.
 
 use clap::Args;
-use holdfast_management::api::{Measurement, Reply, Request, SeriesReport, Subject};
+use holdfast_management::api::{Measurement, Reply, Request, SeriesReport, SeriesSubject};
 use holdfast_service::human;
 use holdfast_service::why_summary::Clock;
 
@@ -22,11 +22,11 @@ pub struct Period {
 }
 
 /// Requests a time series from the node.
-pub fn fetch(node: &NodeArgs, of: Subject, period: Period) -> Result<SeriesReport, CliError> {
+pub fn fetch(node: &NodeArgs, of: SeriesSubject, period: Period) -> Result<SeriesReport, CliError> {
     let seconds = period.seconds;
-    match query::ask(node, Request::Series { of, seconds })? {
+    match query::request_reply(node, Request::Series { of, seconds })? {
         Reply::Series(report) => Ok(*report),
-        _ => Err(query::unexpected()),
+        _ => Err(query::unexpected_reply()),
     }
 }
 
@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_gap_is_blank_and_a_silent_cpe_has_no_loss_row() {
+    fn gaps_are_blank_and_a_line_without_probes_has_no_loss_row() {
         let bin = |at: u64, lost: u64| Measurement {
             from_unix_s: at * 100,
             seconds: 100,

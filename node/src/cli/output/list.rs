@@ -21,7 +21,8 @@ pub struct Format {
     pub csv: bool,
 }
 
-/// A list being printed. Nothing is printed before the first row or the end, so a failed request leaves no partial header.
+/// A list being printed. Nothing is printed before the first row or the end, so a failed request leaves no
+/// partial header.
 pub struct List<T, const N: usize> {
     format: Format,
     /// The noun for one row, used in the count below a table.
@@ -67,7 +68,7 @@ impl<T: Serialize + DeserializeOwned, const N: usize> List<T, N> {
                 self.output.text(csv.header())?;
             }
             self.output
-                .text(csv.record(row).map_err(crate::cli::output::unwritable)?)
+                .text(csv.record(row).map_err(crate::cli::output::serialization_error)?)
         } else {
             self.table.row((self.cells)(row), &mut self.output)
         }

@@ -50,7 +50,7 @@ impl<const N: usize> TextTable<N> {
                 if rows.len() <= MEASURED_ROWS {
                     Ok(())
                 } else {
-                    self.release(output)
+                    self.flush_buffered_rows(output)
                 }
             }
         }
@@ -58,10 +58,10 @@ impl<const N: usize> TextTable<N> {
 
     /// Writes the rows that are still buffered.
     pub fn finish(mut self, output: &mut Output) -> Result<(), CliError> {
-        self.release(output)
+        self.flush_buffered_rows(output)
     }
 
-    fn release(&mut self, output: &mut Output) -> Result<(), CliError> {
+    fn flush_buffered_rows(&mut self, output: &mut Output) -> Result<(), CliError> {
         let rows = self.waiting.take().unwrap_or_default();
         for row in &rows {
             for (width, cell) in self.widths.iter_mut().zip(row) {
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn columns_are_straight_and_lines_end_clean() {
+    fn columns_are_aligned_and_lines_have_no_trailing_spaces() {
         let mut table = TextTable::new([
             ("ID", Align::Left),
             ("SESSIONS", Align::Right),

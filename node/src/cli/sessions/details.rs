@@ -1,6 +1,6 @@
 //! `holdfast session`: all details of one session.
 
-use holdfast_management::api::{Reply, Request, SeriesReport, SessionInfo, Subject, Target};
+use holdfast_management::api::{Reply, Request, SeriesReport, SeriesSubject, SessionInfo, Target};
 use holdfast_service::session_details::lines;
 use holdfast_telemetry::names;
 
@@ -13,7 +13,7 @@ const LISTED_MAX: usize = 10;
 
 /// What `--json` prints.
 #[derive(serde::Serialize)]
-struct Shown {
+struct SessionWithSeries {
     #[serde(flatten)]
     info: SessionInfo,
     series: Option<SeriesReport>,
@@ -24,9 +24,9 @@ pub fn show(node: &NodeArgs, who: &str, period: Period, json: bool) -> Result<()
     let info = find(node, who)?;
     // The session may have ended meanwhile, or the node may run an older release.
     let id = Target::session(info.tunnel_id, info.session_id);
-    let series = id.and_then(|id| graph::fetch(node, Subject::Session(id), period).ok());
+    let series = id.and_then(|id| graph::fetch(node, SeriesSubject::Session(id), period).ok());
     if json {
-        return output::print_json(&Shown { info, series });
+        return output::print_json(&SessionWithSeries { info, series });
     }
     let mut output = Output::new();
     for (label, value) in lines(&info).into_iter().filter(|(_, value)| !value.is_empty()) {
@@ -46,7 +46,7 @@ fn find(node: &NodeArgs, who: &str) -> Result<SessionInfo, CliError> {
     let request = Request::Find { who: who.to_owned() };
     connect::connect(node)?.request::<CliError>(request, |reply| {
         let Reply::Session(info) = reply else {
-            return Err(query::unexpected());
+            return Err(query::unexpected_reply());
         };
         count += 1;
         if info.user == who {

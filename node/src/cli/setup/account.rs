@@ -20,9 +20,9 @@ const NAME_BYTES_MAX: usize = 64;
 pub enum AccountCommand {
     /// Print an [[account]] section with a password for the console
     ///
-    /// The password comes from --password-file, from HOLDFAST_ACCOUNT_PASSWORD or from the terminal. Without any of these,
-    /// or if you enter nothing, a random password is printed to standard error. Add the section to the configuration of
-    /// each node, and reload.
+    /// The password comes from --password-file, from HOLDFAST_ACCOUNT_PASSWORD or from the terminal. Without
+    /// any of these, or if you enter nothing, a random password is printed to standard error. Add the section
+    /// to the configuration of each node, and reload.
     Password {
         #[command(flatten)]
         account: Account,
@@ -32,8 +32,8 @@ pub enum AccountCommand {
     },
     /// Print an [[account]] section with a new token for the HTTP API
     ///
-    /// The token is printed to standard error, and is stored nowhere. Add the section to the configuration of each node,
-    /// and reload.
+    /// The token is printed to standard error, and is stored nowhere. Add the section to the configuration of
+    /// each node, and reload.
     Token(Account),
 }
 
@@ -62,7 +62,7 @@ pub fn run(command: AccountCommand) -> Result<(), CliError> {
         }
         AccountCommand::Token(account) => {
             let token = credentials::new_token();
-            output::complain(format_args!("Token (shown only once): {token}"));
+            output::print_stderr(format_args!("Token (shown only once): {token}"));
             (account, "token_hash", credentials::hash_token(&token))
         }
     };
@@ -74,13 +74,13 @@ pub fn run(command: AccountCommand) -> Result<(), CliError> {
 }
 
 fn choose_password(file: Option<PathBuf>) -> Result<Vec<u8>, CliError> {
-    let chosen = match password::given(file.as_deref(), PASSWORD_VARIABLE)? {
+    let chosen = match password::from_file_or_env(file.as_deref(), PASSWORD_VARIABLE)? {
         Some(given) => Some(given),
-        None => typed_twice()?,
+        None => prompt_password_twice()?,
     };
     let Some(chosen) = chosen else {
         let random = init::random_secret();
-        output::complain(format_args!("Password (shown only once): {random}"));
+        output::print_stderr(format_args!("Password (shown only once): {random}"));
         return Ok(random.into_bytes());
     };
     // A browser sends UTF-8, and can send no line break. Some editors begin a file with a byte order mark.
@@ -94,9 +94,10 @@ fn choose_password(file: Option<PathBuf>) -> Result<Vec<u8>, CliError> {
     }
 }
 
-fn typed_twice() -> Result<Option<Vec<u8>>, CliError> {
-    let typed = password::ask("Password (nothing for a random one): ")?.filter(|typed| !typed.is_empty());
-    if typed.is_some() && password::ask("Repeat the password: ")? != typed {
+fn prompt_password_twice() -> Result<Option<Vec<u8>>, CliError> {
+    let typed = password::read_from_terminal("Password (nothing for a random one): ")?
+        .filter(|typed| !typed.is_empty());
+    if typed.is_some() && password::read_from_terminal("Repeat the password: ")? != typed {
         return Err(CliError::Usage("the two passwords differ".to_owned()));
     }
     Ok(typed)

@@ -21,12 +21,13 @@ pub enum BirdLog {
 
 /// Prints BIRD's configuration for the node that runs with `file`, or writes it to `output`.
 pub fn bird_config(file: &Path, log: BirdLog, output: Option<&Path>) -> Result<(), CliError> {
-    let config = crate::cli::load(file)?;
+    let config = crate::cli::load_config(file)?;
     let log = match log {
         BirdLog::Syslog => "syslog",
         BirdLog::Stderr => "stderr",
     };
-    let text = bird_config::configuration(&config, log).map_err(|error| unfit(file, &error))?;
+    let text =
+        bird_config::configuration(&config, log).map_err(|error| unsuitable_config_error(file, &error))?;
     let Some(to) = output else {
         return output::print(text);
     };
@@ -40,12 +41,12 @@ pub fn bird_config(file: &Path, log: BirdLog, output: Option<&Path>) -> Result<(
 pub fn watch(file: &Path) -> Result<(), CliError> {
     let config = Config::load_alone(file)?;
     if config.anycast.is_none() {
-        return Err(unfit(file, &BirdConfigError::NoAnycast));
+        return Err(unsuitable_config_error(file, &BirdConfigError::NoAnycast));
     }
-    host::take_up_capabilities();
+    host::raise_capabilities();
     watch_process::run(&config.tun.name).map_err(|error| CliError::Failure(error.to_string()))
 }
 
-fn unfit(file: &Path, error: &BirdConfigError) -> CliError {
+fn unsuitable_config_error(file: &Path, error: &BirdConfigError) -> CliError {
     CliError::Usage(format!("{}: {error}", file.display()))
 }

@@ -5,7 +5,8 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 
 use holdfast_config::{
-    Config, LoadError, Location, Mistake, PoolConfig, Transport, environment, is_host, stray_variables,
+    Config, LoadError, Location, PoolConfig, Transport, ValidationError, environment, is_host,
+    stray_variables,
 };
 use holdfast_management::api::listener::group_id;
 use holdfast_runtime::peers::credentials;
@@ -22,7 +23,7 @@ use crate::cli::{CliError, output};
 pub fn check(file: &Path, elsewhere: bool, json: bool) -> Result<(), CliError> {
     let result = match elsewhere {
         true => Config::load_to_check(file, None, |_| Vec::new()),
-        false => Config::load_to_check(file, Some(credentials::examine), missing_here),
+        false => Config::load_to_check(file, Some(credentials::validate), host_errors),
     };
     let new_keys = match result {
         Ok(_) => Config::rollback_obstacles(file)?,
@@ -31,23 +32,25 @@ pub fn check(file: &Path, elsewhere: bool, json: bool) -> Result<(), CliError> {
     if json {
         let mistakes = match &result {
             Ok(_) => Vec::new(),
-            Err(LoadError::Mistakes(mistakes)) => mistakes.iter().map(mistake_json).collect(),
+            Err(LoadError::Mistakes(mistakes)) => mistakes.iter().map(config_error_json).collect(),
             Err(error) => vec![json!({ "file": file, "text": error.to_string() })],
         };
         let mut report = json!({ "mistakes": mistakes });
         if !new_keys.is_empty() {
-            report["remove_before_rollback"] = new_keys.iter().map(mistake_json).collect();
+            report["remove_before_rollback"] = new_keys.iter().map(config_error_json).collect();
         }
         output::print_json(&report)?;
     }
     let config = result?;
     if elsewhere {
-        config.warnings().iter().for_each(complain);
+        config.warnings().iter().for_each(print_warning);
     } else {
-        warn(file, &config);
-        mtu_check::narrow(&config).iter().for_each(complain);
+        print_warnings(file, &config);
+        mtu_check::small_mtu_warning(&config)
+            .iter()
+            .for_each(print_warning);
     }
-    config.no_dns().iter().for_each(complain);
+    config.no_dns().iter().for_each(print_warning);
     if json {
         return Ok(());
     }
@@ -56,33 +59,33 @@ pub fn check(file: &Path, elsewhere: bool, json: bool) -> Result<(), CliError> {
 }
 
 /// Prints warnings about settings that are valid but probably unintended.
-pub fn warn(file: &Path, config: &Config) {
-    warn_of_readers(file);
+pub fn print_warnings(file: &Path, config: &Config) {
+    warn_about_permissions(file);
     let mut warnings = config.warnings();
     warnings.extend(stray_variables(environment()));
     // Only a warning: the TLS files are read again for each connection, so they can be fixed while the daemon
     // runs.
-    warnings.extend(unreadable(config).map(|(_, text)| text));
+    warnings.extend(radius_tls_errors(config).map(|(_, text)| text));
     if let Some(cluster) = &config.cluster {
-        warn_of_readers(&cluster.key);
-        warnings.extend(credentials::ends_soon(cluster, config.node.id));
+        warn_about_permissions(&cluster.key);
+        warnings.extend(credentials::expiry_warning(cluster, config.node.id));
     }
-    warnings.iter().for_each(complain);
+    warnings.iter().for_each(print_warning);
 }
 
-fn complain(warning: &String) {
-    output::complain(format_args!("holdfast: {warning}"));
+fn print_warning(warning: &String) {
+    output::print_stderr(format_args!("holdfast: {warning}"));
 }
 
 /// Returns the key and an error message for each configured file, group or directory that is unusable on this
 /// host.
-fn missing_here(config: &Config) -> Vec<(String, String)> {
+fn host_errors(config: &Config) -> Vec<(String, String)> {
     let group = config
         .api
         .group
         .as_deref()
         .and_then(|group| group_id(group).err());
-    let mut missing: Vec<_> = unreadable(config).collect();
+    let mut missing: Vec<_> = radius_tls_errors(config).collect();
     missing.extend(group.map(|error| ("api.group".to_owned(), error.to_string())));
     let data = &config.node.data_dir;
     if data.exists() && !data.is_dir() {
@@ -93,7 +96,7 @@ fn missing_here(config: &Config) -> Vec<(String, String)> {
 }
 
 /// Returns the key and an error message for each RADIUS server whose TLS files cannot be loaded.
-fn unreadable(config: &Config) -> impl Iterator<Item = (String, String)> {
+fn radius_tls_errors(config: &Config) -> impl Iterator<Item = (String, String)> {
     config.radius.iter().enumerate().filter_map(|(index, server)| {
         let Transport::Tls(files) = &server.transport else {
             return None;
@@ -110,19 +113,19 @@ fn unreadable(config: &Config) -> impl Iterator<Item = (String, String)> {
 
 /// Warns if users other than the owner can read the secrets in `file`, or if the service user cannot read
 /// them.
-fn warn_of_readers(file: &Path) {
+fn warn_about_permissions(file: &Path) {
     let Ok(found) = fs::metadata(file) else { return };
     // Container platforms mount secrets with a different owner and make them readable for our group.
     let is_lent = found.uid() != geteuid().as_raw() && found.gid() == getegid().as_raw();
     let others = if is_lent { 0o007 } else { 0o077 };
     if found.permissions().mode() & others != 0 {
-        output::complain(format_args!(
+        output::print_stderr(format_args!(
             "holdfast: {0} contains secrets and is readable by other users; run: chmod 0600 {0}",
             file.display()
         ));
     }
-    if let Some(remedy) = file_ownership::remedy(file) {
-        output::complain(format_args!("holdfast: {remedy}"));
+    if let Some(remedy) = file_ownership::unreadable_warning(file) {
+        output::print_stderr(format_args!("holdfast: {remedy}"));
     }
 }
 
@@ -147,8 +150,8 @@ fn summary(file: &Path, config: &Config) -> String {
     )
 }
 
-fn mistake_json(mistake: &Mistake) -> serde_json::Value {
-    let Mistake { place, key, text } = mistake;
+fn config_error_json(mistake: &ValidationError) -> serde_json::Value {
+    let ValidationError { place, key, text } = mistake;
     match place {
         Location::File { path, line } => json!({ "file": path, "line": line, "key": key, "text": text }),
         Location::Environment(variable) => json!({ "variable": variable, "key": key, "text": text }),

@@ -8,18 +8,18 @@ use std::path::Path;
 use nix::unistd::geteuid;
 
 /// If running as root, gives the file the owner and group of its directory.
-pub fn hand_over(file: &File, path: &Path) -> std::io::Result<()> {
+pub fn chown_to_directory_owner(file: &File, path: &Path) -> std::io::Result<()> {
     if !geteuid().is_root() {
         return Ok(());
     }
-    let folder = fs::metadata(folder(path))?;
+    let folder = fs::metadata(parent_directory(path))?;
     fchown(file, Some(folder.uid()), Some(folder.gid()))
 }
 
 /// Returns a warning with the `chown` command to run, if the owner of the file's directory cannot read the
 /// file.
-pub fn remedy(path: &Path) -> Option<String> {
-    let folder = folder(path);
+pub fn unreadable_warning(path: &Path) -> Option<String> {
+    let folder = parent_directory(path);
     let (file, owner) = (fs::metadata(path).ok()?, fs::metadata(folder).ok()?);
     let mode = file.permissions().mode();
     let may_read = match () {
@@ -36,7 +36,7 @@ pub fn remedy(path: &Path) -> Option<String> {
     })
 }
 
-fn folder(path: &Path) -> &Path {
+fn parent_directory(path: &Path) -> &Path {
     match path.parent() {
         Some(folder) if !folder.as_os_str().is_empty() => folder,
         _ => Path::new("."),

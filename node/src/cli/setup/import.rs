@@ -6,8 +6,8 @@ use std::io::ErrorKind;
 use std::path::{Component, Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use holdfast_import::notes::Kind;
-use holdfast_import::source::Found;
+use holdfast_import::notes::NoteKind;
+use holdfast_import::source::SourceFile;
 use holdfast_import::{Format, Imported, import};
 
 use super::init;
@@ -43,16 +43,16 @@ pub fn run(command: ImportCommand) -> Result<(), CliError> {
         ImportCommand::AccelPpp(args) => (Format::AccelPpp, args),
     };
     if let Some(target) = args.output.as_deref().filter(|target| target.exists()) {
-        return Err(init::exists(target));
+        return Err(init::already_exists_error(target));
     }
     let octets = read(&args.file).map_err(CliError::Usage)?;
     let name = args.file.file_name().unwrap_or(args.file.as_os_str());
-    let first = Found {
+    let first = SourceFile {
         name: name.to_string_lossy().into_owned(),
         octets,
     };
     let target = args.output.clone().unwrap_or_else(|| PathBuf::from("new file"));
-    let mut search = Search::new(&args.file);
+    let mut search = IncludeResolver::new(&args.file);
     let mut find = |named: &str| search.find(named);
     let imported =
         import(format, first, &mut find, &target).map_err(|error| CliError::Usage(error.to_string()))?;
@@ -78,33 +78,33 @@ fn report(imported: &Imported, format: Format) {
     let program = format.program();
     let differences = format!("read this first; Holdfast differs from {program} in these points");
     for (kind, heading) in [
-        (Kind::Change, differences.as_str()),
+        (NoteKind::Change, differences.as_str()),
         (
-            Kind::Unused,
+            NoteKind::Unused,
             "these settings were not converted; the new file also lists them",
         ),
     ] {
         let notes = imported.notes.texts(kind);
         if !notes.is_empty() {
-            output::complain(format_args!("holdfast: {heading}:"));
-            notes.into_iter().for_each(output::complain);
+            output::print_stderr(format_args!("holdfast: {heading}:"));
+            notes.into_iter().for_each(output::print_stderr);
         }
     }
     if !imported.missing.is_empty() {
-        output::complain("holdfast: complete these settings before you use the new file:");
+        output::print_stderr("holdfast: complete these settings before you use the new file:");
         imported
             .missing
             .iter()
-            .for_each(|mistake| output::complain(format_args!("  {mistake}")));
+            .for_each(|mistake| output::print_stderr(format_args!("  {mistake}")));
     }
     if !imported.beside.is_empty() {
-        output::complain(format_args!(
+        output::print_stderr(format_args!(
             "holdfast: change these settings while {program} runs alongside Holdfast:"
         ));
         imported
             .beside
             .iter()
-            .for_each(|text| output::complain(format_args!("  {text}")));
+            .for_each(|text| output::print_stderr(format_args!("  {text}")));
     }
 }
 
@@ -113,29 +113,33 @@ fn report(imported: &Imported, format: Format) {
 /// The user may have copied all files into one directory, with or without their original subdirectories. The
 /// directory of the main file is therefore searched before the path as written. A file that was read for one
 /// path is never used for another.
-struct Search {
+struct IncludeResolver {
     folder: PathBuf,
     /// The files read so far, each with the path that referred to it. That path is empty for the main file.
     taken: BTreeMap<PathBuf, PathBuf>,
 }
 
-impl Search {
+impl IncludeResolver {
     fn new(first: &Path) -> Self {
         Self {
             folder: first.parent().unwrap_or(Path::new("")).to_owned(),
-            taken: BTreeMap::from([(real(first), PathBuf::new())]),
+            taken: BTreeMap::from([(canonical_path(first), PathBuf::new())]),
         }
     }
 
-    fn find(&mut self, named: &str) -> Result<Found, String> {
+    fn find(&mut self, named: &str) -> Result<SourceFile, String> {
         let parts = Path::new(named).components();
         let named: PathBuf = parts.filter(|part| *part != Component::CurDir).collect();
         if named.file_name().is_none() {
             return Err(format!("{} is not a file", named.display()));
         }
         let mut other = None;
-        for place in self.places(&named).into_iter().filter(|place| place.is_file()) {
-            let file = real(&place);
+        for place in self
+            .candidate_paths(&named)
+            .into_iter()
+            .filter(|place| place.is_file())
+        {
+            let file = canonical_path(&place);
             if self.taken.get(&file).is_some_and(|earlier| *earlier != named) {
                 other = Some(place);
                 continue;
@@ -144,7 +148,7 @@ impl Search {
             self.taken.insert(file, named);
             let name = place.strip_prefix(&self.folder).unwrap_or(&place);
             let name = name.to_string_lossy().into_owned();
-            return Ok(Found { name, octets });
+            return Ok(SourceFile { name, octets });
         }
         let named = named.display();
         Err(match other {
@@ -158,7 +162,7 @@ impl Search {
 
     /// Returns the paths to try: ever shorter suffixes of `named` in the main file's directory, then `named`
     /// itself if it is absolute.
-    fn places(&self, named: &Path) -> Vec<PathBuf> {
+    fn candidate_paths(&self, named: &Path) -> Vec<PathBuf> {
         let parts: Vec<Component<'_>> = named
             .components()
             .filter(|part| *part != Component::RootDir)
@@ -171,7 +175,7 @@ impl Search {
 }
 
 /// Returns the canonical path, so that different spellings of a path compare equal.
-fn real(file: &Path) -> PathBuf {
+fn canonical_path(file: &Path) -> PathBuf {
     file.canonicalize().unwrap_or_else(|_| file.to_owned())
 }
 
@@ -196,14 +200,14 @@ mod tests {
 
     /// Creates `files` in a temporary directory, each containing its own name, and returns the file found for
     /// each path in `named`.
-    fn found(files: &[&str], named: &[&str]) -> Vec<Option<String>> {
+    fn resolve_includes(files: &[&str], named: &[&str]) -> Vec<Option<String>> {
         let folder = tempfile::tempdir().expect("a folder");
         for file in files.iter().chain(&["accel-ppp.conf"]) {
             let path = folder.path().join(file);
             fs::create_dir_all(path.parent().expect("a folder")).expect("writable");
             fs::write(path, file).expect("writable");
         }
-        let mut search = Search::new(&folder.path().join("accel-ppp.conf"));
+        let mut search = IncludeResolver::new(&folder.path().join("accel-ppp.conf"));
         let mut find = |named: &&str| {
             let found = search.find(named).ok()?;
             assert_eq!(found.name.as_bytes(), found.octets);
@@ -213,26 +217,42 @@ mod tests {
     }
 
     #[test]
-    fn no_file_stands_for_another_of_its_name() {
+    fn one_file_is_never_used_for_two_different_paths() {
         let some = |name: &str| Some(name.to_owned());
         let (here, there) = ("pools.conf", "site-b/pools.conf");
-        assert_eq!(found(&[here, there], &[here, there]), [some(here), some(there)]);
-        assert_eq!(found(&[here, there], &[there, here]), [some(there), some(here)]);
-        assert_eq!(found(&[here], &[here, there]), [some(here), None]);
-        assert_eq!(found(&[here], &[there, here]), [some(here), None], "copied");
-        assert_eq!(found(&[here], &[here, "./pools.conf"]), [some(here), some(here)]);
+        assert_eq!(
+            resolve_includes(&[here, there], &[here, there]),
+            [some(here), some(there)]
+        );
+        assert_eq!(
+            resolve_includes(&[here, there], &[there, here]),
+            [some(there), some(here)]
+        );
+        assert_eq!(resolve_includes(&[here], &[here, there]), [some(here), None]);
+        assert_eq!(
+            resolve_includes(&[here], &[there, here]),
+            [some(here), None],
+            "copied"
+        );
+        assert_eq!(
+            resolve_includes(&[here], &[here, "./pools.conf"]),
+            [some(here), some(here)]
+        );
         let absolute = "/nowhere/site-b/pools.conf";
-        assert_eq!(found(&[here, there], &[absolute]), [some(there)]);
-        assert_eq!(found(&[here], &[absolute]), [some(here)]);
-        assert_eq!(found(&[], &[absolute, "/", "..", ""]), [None, None, None, None]);
+        assert_eq!(resolve_includes(&[here, there], &[absolute]), [some(there)]);
+        assert_eq!(resolve_includes(&[here], &[absolute]), [some(here)]);
+        assert_eq!(
+            resolve_includes(&[], &[absolute, "/", "..", ""]),
+            [None, None, None, None]
+        );
     }
 
     #[test]
-    fn the_first_file_is_none_that_it_includes() {
+    fn include_never_resolves_to_the_main_file() {
         let inner = "sub/accel-ppp.conf";
-        assert_eq!(found(&[inner], &[inner]), [Some(inner.to_owned())]);
+        assert_eq!(resolve_includes(&[inner], &[inner]), [Some(inner.to_owned())]);
         assert_eq!(
-            found(&[], &[inner, "accel-ppp.conf", "/nowhere/accel-ppp.conf"]),
+            resolve_includes(&[], &[inner, "accel-ppp.conf", "/nowhere/accel-ppp.conf"]),
             [None, None, None]
         );
     }

@@ -14,7 +14,7 @@ use crate::cli::{CliError, output};
 /// Omits letters and digits that look alike, because secrets are sometimes typed by hand.
 const ALPHABET: &[u8] = b"abcdefghijkmnpqrstuvwxyzABCDEFGHJKLMNPQRSTUVWXYZ23456789";
 /// 24 characters from an alphabet of 56 give 139 bits of entropy.
-const SECRET_LETTERS: usize = 24;
+const SECRET_LENGTH: usize = 24;
 
 /// Writes `file`, which must not exist.
 pub fn init(file: &Path) -> Result<(), CliError> {
@@ -47,18 +47,18 @@ pub fn write_new(file: &Path, text: &str) -> Result<(), CliError> {
         .mode(0o600)
         .open(file);
     let mut handle = created.map_err(|error| match error.kind() {
-        ErrorKind::AlreadyExists => exists(file),
+        ErrorKind::AlreadyExists => already_exists_error(file),
         _ => CliError::Failure(format!("cannot create {shown}: {error}")),
     })?;
     let written = handle
         .write_all(text.as_bytes())
-        .and_then(|()| file_ownership::hand_over(&handle, file))
+        .and_then(|()| file_ownership::chown_to_directory_owner(&handle, file))
         .and_then(|()| handle.sync_all());
     written.map_err(|error| CliError::Failure(format!("cannot write {shown}: {error}")))
 }
 
 /// Returns the error for an existing file, which is never overwritten.
-pub fn exists(file: &Path) -> CliError {
+pub fn already_exists_error(file: &Path) -> CliError {
     CliError::Failure(format!(
         "{} already exists and was not changed; choose another file name, or remove the file first",
         file.display()
@@ -68,7 +68,7 @@ pub fn exists(file: &Path) -> CliError {
 /// Returns a random alphanumeric secret, which never needs escaping.
 pub fn random_secret() -> String {
     let mut random = rand::rng();
-    (0..SECRET_LETTERS)
+    (0..SECRET_LENGTH)
         .map(|_| char::from(ALPHABET[random.random_range(0..ALPHABET.len())]))
         .collect()
 }

@@ -5,11 +5,11 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use holdfast_config::Config;
 use holdfast_dataplane::path_mtu;
-use holdfast_io::path_mtu_query::{PathProbe, interface_mtu};
+use holdfast_io::path_mtu_query::{PathMtuQuery, interface_mtu};
 
 /// Documentation addresses (RFC 5737, RFC 3849), used to look up the default route in the kernel. No packet
 /// is sent to them.
-const FAR: (Ipv4Addr, Ipv6Addr) = (
+const DEFAULT_ROUTE_TARGETS: (Ipv4Addr, Ipv6Addr) = (
     Ipv4Addr::new(192, 0, 2, 1),
     Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1),
 );
@@ -18,8 +18,8 @@ const FAR: (Ipv4Addr, Ipv6Addr) = (
 type EgressPath = (String, SocketAddr, u16);
 
 /// Returns a warning if the smallest path MTU is too small for `[ppp] mtu`.
-pub fn narrow(config: &Config) -> Option<String> {
-    let room = |(_, peer, mtu): &EgressPath| path_mtu::room(*mtu, path_mtu::overhead(peer));
+pub fn small_mtu_warning(config: &Config) -> Option<String> {
+    let room = |(_, peer, mtu): &EgressPath| path_mtu::inner_mtu(*mtu, path_mtu::overhead(peer));
     let egress = egress_paths(config).into_iter().min_by_key(room)?;
     let (room, wanted) = (room(&egress), config.ppp.mtu);
     let (name, peer, mtu) = egress;
@@ -34,7 +34,7 @@ pub fn narrow(config: &Config) -> Option<String> {
 }
 
 fn egress_paths(config: &Config) -> Vec<EgressPath> {
-    let mut probe = PathProbe::default();
+    let mut probe = PathMtuQuery::default();
     let mut egress_paths = Vec::new();
     for lac in &config.lacs {
         for net in lac.addresses.iter().filter(|net| net.prefix_len() > 0) {
@@ -55,8 +55,8 @@ fn egress_paths(config: &Config) -> Vec<EgressPath> {
     }
     for listen in &config.node.listen {
         let far = match listen {
-            SocketAddr::V4(_) => IpAddr::V4(FAR.0),
-            SocketAddr::V6(_) => IpAddr::V6(FAR.1),
+            SocketAddr::V4(_) => IpAddr::V4(DEFAULT_ROUTE_TARGETS.0),
+            SocketAddr::V6(_) => IpAddr::V6(DEFAULT_ROUTE_TARGETS.1),
         };
         let peer = SocketAddr::new(far, 1701);
         egress_paths.extend(match listen.ip().is_unspecified() {

@@ -84,12 +84,12 @@ pub(super) fn dropped() -> u64 {
 }
 
 struct Queue {
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<PendingLines>,
     changed: Condvar,
     dropped: AtomicU64,
 }
 
-struct Waiting {
+struct PendingLines {
     lines: VecDeque<Vec<u8>>,
     /// The total size of the pending lines, including the line that is being written.
     bytes: usize,
@@ -98,7 +98,7 @@ struct Waiting {
 impl Queue {
     const fn new() -> Self {
         Self {
-            waiting: Mutex::new(Waiting {
+            waiting: Mutex::new(PendingLines {
                 lines: VecDeque::new(),
                 bytes: 0,
             }),
@@ -107,7 +107,7 @@ impl Queue {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
+    fn lock(&self) -> MutexGuard<'_, PendingLines> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -130,7 +130,8 @@ impl Queue {
         );
     }
 
-    /// Writes line by line, because the parent process shares the descriptor and only short writes to a pipe are atomic.
+    /// Writes line by line, because the parent process shares the descriptor and only short writes to a pipe
+    /// are atomic.
     fn serve(&self, mut output: impl Write) -> ! {
         let mut reported = 0;
         loop {
@@ -167,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_log_that_is_not_read_blocks_no_writer_and_keeps_its_oldest_lines() {
+    fn full_log_queue_drops_new_lines_without_blocking() {
         static QUEUE: Queue = Queue::new();
         const LINES: u64 = 100_000;
         let (reader, writer) = io::pipe().expect("a pipe");

@@ -40,7 +40,8 @@ fn with_moved_targets(directives: &str) -> String {
         .split(',')
         .filter_map(|directive| directive.split_once('='));
     let moved = levels.flat_map(|(target, level)| {
-        // A directive that selects the new name already needs no addition, which would override more specific directives.
+        // A directive that selects the new name already needs no addition, which would override more specific
+        // directives.
         let selects = move |name: &str| below(name, target.trim()).is_some();
         MOVED
             .iter()

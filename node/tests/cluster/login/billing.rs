@@ -10,18 +10,22 @@ use holdfast_ppp_client::Client;
 use holdfast_protocol::SessionId;
 use time::{Duration, OffsetDateTime};
 
-use crate::fixture::Site;
+use crate::fixture::TestCluster;
 use crate::mock_radius::SECRET;
-use crate::switching::mocks::{Accepting, Lns};
-use crate::switching::next_lns::{self, lac, request, until_why_says};
+use crate::switching::mocks::{AcceptAllRadius, MockLns};
+use crate::switching::next_lns::{self, lac, request, until_why_contains};
 use crate::switching::sessions;
 
 const ACK: (Code, Option<u32>) = (Code::COA_ACK, None);
 const DAY_S: u64 = 86_400;
 
-fn start(site: &Site, sections: &str, reply: impl Fn(&mut Builder) + Send + 'static) -> (Accepting, Process) {
+fn start(
+    site: &TestCluster,
+    sections: &str,
+    reply: impl Fn(&mut Builder) + Send + 'static,
+) -> (AcceptAllRadius, Process) {
     let (ip, own) = (site.address(0), site.address(4));
-    let radius = Accepting::start(&ip, reply);
+    let radius = AcceptAllRadius::start(&ip, reply);
     let sections = format!(
         "{sections}\n[[radius]]\naddress = '{ip}'\nauth_port = {}\nacct_port = 0\nsecret = '{SECRET}'\n\
          [coa]\nlisten = ['{own}:3799']\n[[coa_client]]\naddress = '{ip}'\nsecret = '{SECRET}'\n",
@@ -52,8 +56,8 @@ fn expiring(packet: &mut Builder, after: Duration) -> &mut Builder {
 #[test]
 fn an_expiry_date_is_renewed_by_coa_and_survives_a_crash_and_a_new_timeout() {
     for (is_switched, last) in [(false, Duration::seconds(2)), (true, Duration::days(-1))] {
-        let site = Site::new();
-        let lns = Lns::start(&site.address(1), false);
+        let site = TestCluster::new();
+        let lns = MockLns::start(&site.address(1), false);
         let endpoint = lns.address.to_string();
         let (_radius, daemon) = start(&site, &format!("[aaa]\nforward = {is_switched}"), move |reply| {
             expiring(reply, Duration::DAY).tagged_octets(
@@ -85,12 +89,12 @@ fn an_expiry_date_is_renewed_by_coa_and_survives_a_crash_and_a_new_timeout() {
         caller.until("the new process has the date", |_| days_left() == Some(30));
         assert_eq!(request(&site, Code::COA_REQUEST, |b| expiring(b, last)), ACK);
         caller.until("the session ends", |caller| caller.lac.call(call).over);
-        until_why_says(&site, "the expiry date from RADIUS has passed");
+        until_why_contains(&site, "the expiry date from RADIUS has passed");
     }
 }
 
 #[test]
-fn a_request_may_repeat_the_plan_and_leave_out_the_default_realm() {
+fn coa_may_repeat_unchanged_attributes_and_omit_the_default_realm() {
     fn plan(packet: &mut Builder) -> &mut Builder {
         packet
             .text(attribute::FRAMED_POOL, "p")
@@ -102,7 +106,7 @@ fn a_request_may_repeat_the_plan_and_leave_out_the_default_realm() {
             )
             .vendor(MIKROTIK, 17, &[0; 4])
     }
-    let site = Site::new();
+    let site = TestCluster::new();
     let _node = start(&site, "[login]\ndefault_realm = 'shop'", |reply| _ = plan(reply));
     let mut caller = lac(&site);
     let call = dial(&mut caller, 1, "257@shop");
@@ -133,7 +137,7 @@ fn a_name_with_and_without_the_default_realm_is_one_user() {
         ("duplicate = 'replace'", 0),
         (fixed, 0),
     ] {
-        let site = Site::new();
+        let site = TestCluster::new();
         let _node = start(&site, &format!("[login]\ndefault_realm = 'shop'\n{rule}"), |_| {});
         let mut caller = lac(&site);
         let calls = [dial(&mut caller, 1, "ada@shop"), dial(&mut caller, 2, "Ada")];

@@ -4,10 +4,10 @@ use std::fs;
 
 use nix::sys::signal::Signal;
 
-use crate::fixture::{POOL, Site, member, text};
+use crate::fixture::{POOL, TestCluster, member, text};
 
 /// Rewrites each node's configuration file. A running node reloads it automatically.
-fn configure(site: &Site, nodes: &[u8], members: &[u8]) {
+fn configure(site: &TestCluster, nodes: &[u8], members: &[u8]) {
     for node in nodes {
         site.configure(*node, members, POOL, "automatic = true\n");
         let file = site.path(&format!("{node}.toml"));
@@ -18,7 +18,7 @@ fn configure(site: &Site, nodes: &[u8], members: &[u8]) {
 }
 
 /// Waits until exactly these nodes are members, and each owns groups.
-fn until_members(site: &Site, asked: u8, members: &[u8]) {
+fn until_members(site: &TestCluster, asked: u8, members: &[u8]) {
     site.until(&format!("{members:?} are the members"), || {
         let status = site.status(asked);
         let count = status["nodes"].as_array().map_or(0, Vec::len);
@@ -32,8 +32,8 @@ fn until_members(site: &Site, asked: u8, members: &[u8]) {
 }
 
 #[test]
-fn a_cluster_founds_itself_grows_and_shrinks_by_its_files() {
-    let site = Site::new();
+fn cluster_forms_grows_and_shrinks_with_its_configuration() {
+    let site = TestCluster::new();
     configure(&site, &[1, 2, 3], &[1, 2, 3]);
     let _first = site.start(1);
     site.until("alone it waits, and says for whom", || {
@@ -42,12 +42,12 @@ fn a_cluster_founds_itself_grows_and_shrinks_by_its_files() {
     });
     let _others = [site.start(2), site.start(3)];
     until_members(&site, 1, &[1, 2, 3]);
-    site.until_even(1, &[1, 2, 3]);
+    site.until_balanced(1, &[1, 2, 3]);
 
     configure(&site, &[4, 1, 2, 3], &[1, 2, 3, 4]);
     let fourth = site.start(4);
     until_members(&site, 1, &[1, 2, 3, 4]);
-    site.until_even(1, &[1, 2, 3, 4]);
+    site.until_balanced(1, &[1, 2, 3, 4]);
 
     configure(&site, &[1, 2, 3], &[1, 2, 3]);
     until_members(&site, 2, &[1, 2, 3]);
@@ -55,8 +55,8 @@ fn a_cluster_founds_itself_grows_and_shrinks_by_its_files() {
 }
 
 #[test]
-fn a_member_that_lost_its_disk_is_taken_out_and_in_again() {
-    let site = Site::new();
+fn member_that_lost_its_disk_is_removed_and_added_again() {
+    let site = TestCluster::new();
     configure(&site, &[1, 2, 3], &[1, 2, 3]);
     let [_first, second, _third] = [1, 2, 3].map(|node| site.start(node));
     until_members(&site, 1, &[1, 2, 3]);

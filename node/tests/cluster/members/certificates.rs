@@ -2,11 +2,11 @@
 
 use std::fs;
 
-use crate::fixture::{Site, member, text};
+use crate::fixture::{TestCluster, member, text};
 
 #[test]
-fn a_certificate_that_ends_soon_is_named_and_renewed_without_a_restart() {
-    let site = Site::new();
+fn expiring_certificate_causes_a_warning_and_is_renewed_by_a_reload() {
+    let site = TestCluster::new();
     let _daemons = site.start_three();
     let folder = site.path("pki").display().to_string();
     let make = |more: &[&str]| {
@@ -36,12 +36,12 @@ fn a_certificate_that_ends_soon_is_named_and_renewed_without_a_restart() {
     assert!(made.status.success(), "{}", text(&made.stderr));
     assert!(reload().contains("cluster.certificate: renewed"));
     assert!(!warns());
-    (1..=3).for_each(|node| site.until_whole(node, &[1, 2, 3]));
+    (1..=3).for_each(|node| site.until_all_groups_owned(node, &[1, 2, 3]));
 }
 
 #[test]
-fn a_member_that_is_not_known_yet_gets_a_certificate_that_the_others_take() {
-    let site = Site::new();
+fn certificate_issued_later_is_accepted_by_the_other_members() {
+    let site = TestCluster::new();
     let folder = site.path("pki").display().to_string();
     for name in ["pki/node-3.pem", "pki/node-3.key"] {
         fs::remove_file(site.path(name)).expect("by init");
@@ -65,8 +65,8 @@ fn a_member_that_is_not_known_yet_gets_a_certificate_that_the_others_take() {
 }
 
 #[test]
-fn a_stolen_certificate_is_shut_out_by_all_and_its_node_comes_back_with_a_new_one() {
-    let site = Site::new();
+fn node_with_a_revoked_certificate_is_rejected_until_it_has_a_new_one() {
+    let site = TestCluster::new();
     let _daemons = site.start_three();
     let stolen = site.path("stolen.pem");
     fs::copy(site.path("pki/node-2.pem"), &stolen).expect("copied");
@@ -88,7 +88,7 @@ fn a_stolen_certificate_is_shut_out_by_all_and_its_node_comes_back_with_a_new_on
         warnings.contains("the certificate of node 2 was revoked"),
         "{warnings}"
     );
-    site.until_whole(3, &[1, 3]);
+    site.until_all_groups_owned(3, &[1, 3]);
 
     let folder = site.path("pki").display().to_string();
     let made = site.holdfast(&["cluster", "certificate", &folder, "--node", "2", "--replace"]);

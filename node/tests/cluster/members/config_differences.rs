@@ -2,18 +2,18 @@
 
 use nix::sys::signal::Signal;
 
-use crate::accounting::{INPUT_PACKETS, radius, until_heard};
-use crate::fixture::{POOL, Site, member, stop_all, text};
-use crate::mock_radius::{SECRET, START, STOP, Server};
-use crate::subscriber_traffic::Line;
+use crate::accounting::{INPUT_PACKETS, radius_section, wait_for_records};
+use crate::fixture::{POOL, TestCluster, member, stop_all, text};
+use crate::mock_radius::{MockRadius, SECRET, START, STOP};
+use crate::subscriber_traffic::PingingLac;
 
-fn disagreements(site: &Site, node: u8, of: u8) -> String {
+fn disagreements(site: &TestCluster, node: u8, of: u8) -> String {
     member(&site.status(node), of, "disagreements").to_string()
 }
 
 #[test]
 fn a_token_that_is_revoked_on_two_of_three_members_is_reported() {
-    let (site, hash) = (Site::new(), "5a".repeat(32));
+    let (site, hash) = (TestCluster::new(), "5a".repeat(32));
     let account =
         format!("[[account]]\nname = \"leaver\"\nrole = \"read\"\ntoken_hash = \"sha256:{hash}\"\n");
     for node in 1..=3 {
@@ -38,15 +38,15 @@ fn a_token_that_is_revoked_on_two_of_three_members_is_reported() {
 }
 
 #[test]
-fn a_stop_is_delivered_while_any_member_has_its_group_and_is_logged_otherwise() {
-    let site = Site::new();
-    let server = Server::start(&site.address(0));
+fn stop_record_is_discarded_only_if_no_member_has_its_server_group() {
+    let site = TestCluster::new();
+    let server = MockRadius::start(&site.address(0));
     for node in 1..=3 {
         site.configure(
             node,
             &[1, 2, 3],
             POOL,
-            &format!("{}group = \"old\"\n", radius(&server)),
+            &format!("{}group = \"old\"\n", radius_section(&server)),
         );
     }
     let _daemons = site.start_three();
@@ -56,25 +56,25 @@ fn a_stop_is_delivered_while_any_member_has_its_group_and_is_logged_otherwise() 
         })
     };
     let sum = |name| (1..=3).map(|node| site.counter(node, name)).sum::<u64>();
-    site.until_ordered(1, &["drain", "3"]);
+    site.retry_on_leader(1, &["drain", "3"]);
 
-    let mut line = Line::dial(&site, 1, false);
-    until_heard(&site, &mut line, &server, START, 1);
+    let mut line = PingingLac::dial(&site, 1, false);
+    wait_for_records(&site, &mut line, &server, START, 1);
     (1..=2).for_each(|node| rename(node, "old", "new"));
     let pings = line.ping_evenly(&site, &[1, 2, 3]);
     line.hang_up();
-    let stops = until_heard(&site, &mut line, &server, STOP, 1);
+    let stops = wait_for_records(&site, &mut line, &server, STOP, 1);
     assert_eq!(stops[0].number(INPUT_PACKETS), Some(pings));
     site.until("node 3 has sent it", || sum("accounting_relayed_total") > 0);
     assert_eq!(sum("accounting_no_server_total"), 0);
 
-    let starts = server.heard(START).len();
-    let mut line = Line::dial(&site, 1, false);
-    until_heard(&site, &mut line, &server, START, starts + 1);
+    let starts = server.records(START).len();
+    let mut line = PingingLac::dial(&site, 1, false);
+    wait_for_records(&site, &mut line, &server, START, starts + 1);
     (1..=2).for_each(|node| rename(node, "new", "old"));
     line.hang_up();
     site.until("the discarded Stop is counted and logged", || {
-        line.turn();
+        line.poll();
         let is_logged = |node| site.log(node).contains("an accounting record is discarded");
         sum("accounting_no_server_total") > 0 && (1..=3).any(is_logged)
     });
@@ -84,22 +84,22 @@ fn a_stop_is_delivered_while_any_member_has_its_group_and_is_logged_otherwise() 
 
 #[test]
 fn a_pending_record_is_counted_if_all_members_restart_without_accounting() {
-    let site = Site::new();
-    let server = Server::start(&site.address(0));
+    let site = TestCluster::new();
+    let server = MockRadius::start(&site.address(0));
     let configure = |radius: &str| (1..=3).for_each(|node| site.configure(node, &[1, 2, 3], POOL, radius));
-    configure(&radius(&server));
+    configure(&radius_section(&server));
     let daemons = site.start_three();
-    let mut line = Line::dial(&site, 1, false);
-    until_heard(&site, &mut line, &server, START, 1);
+    let mut line = PingingLac::dial(&site, 1, false);
+    wait_for_records(&site, &mut line, &server, START, 1);
     server.set_silent(true);
     line.hang_up();
     let is_old = std::time::Instant::now() + std::time::Duration::from_secs(5);
     site.until("the Stop has waited", || {
-        line.turn();
+        line.poll();
         std::time::Instant::now() > is_old
     });
     stop_all(daemons, Signal::SIGKILL);
-    configure(&radius(&server).replace(
+    configure(&radius_section(&server).replace(
         &format!("acct_port = {}", server.accounting.port()),
         "acct_port = 0",
     ));

@@ -8,14 +8,14 @@ use holdfast_protocol::SessionId;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::fixture::{CALLS, Site, member, others, text};
+use crate::fixture::{CALLS, TestCluster, member, others, text};
 use crate::test_lac::connect_lac;
 
 /// How often the test is repeated on a machine that is too busy to finish PPP within three seconds.
 const ATTEMPTS: usize = 10;
 
 /// A LAC whose tunnel belongs to a node, with a subscriber who is online.
-fn caller(site: &Site, node: u8) -> ConnectedLac {
+fn caller(site: &TestCluster, node: u8) -> ConnectedLac {
     let mut caller = connect_lac(&site.address(node), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     let first = caller.place_call(1);
@@ -42,7 +42,7 @@ fn begin_call(caller: &mut ConnectedLac, call: u16) -> SessionId {
 }
 
 /// Starts `holdfast cluster drain` for `node` on the node `asked`.
-fn drain(site: &Site, asked: u8, node: u8) -> Child {
+fn drain(site: &TestCluster, asked: u8, node: u8) -> Child {
     let (file, node) = (format!("{asked}.toml"), node.to_string());
     let mut command = site.command(&["cluster", "drain", &node, "--json", "--config", &file]);
     command
@@ -53,7 +53,7 @@ fn drain(site: &Site, asked: u8, node: u8) -> Child {
 }
 
 /// Waits for the command, asserts that it succeeds, and returns the cluster status that it prints.
-fn succeeds(site: &Site, order: Child) -> Value {
+fn expect_success(site: &TestCluster, order: Child) -> Value {
     let output = order.wait_with_output().expect("our child");
     assert!(
         output.status.success(),
@@ -65,7 +65,7 @@ fn succeeds(site: &Site, order: Child) -> Value {
 }
 
 /// Waits until the draining node has handed over all groups without work in progress.
-fn until_rest_has_gone(site: &Site, caller: &mut ConnectedLac, node: u8) {
+fn until_idle_groups_have_moved(site: &TestCluster, caller: &mut ConnectedLac, node: u8) {
     caller.until("the other groups have gone", |_| {
         let groups = member(&site.status(node), node, "groups").as_u64();
         groups.is_some_and(|groups| groups <= 1)
@@ -73,18 +73,18 @@ fn until_rest_has_gone(site: &Site, caller: &mut ConnectedLac, node: u8) {
 }
 
 #[test]
-fn ppp_that_is_under_way_finishes_at_the_node_that_is_drained() {
+fn ppp_negotiation_in_progress_finishes_on_the_draining_node() {
     for call in 2..ATTEMPTS as u16 + 2 {
-        let site = Site::new();
+        let site = TestCluster::new();
         let _daemons = site.start_three();
         let mut caller = caller(&site, 1);
         let call = begin_call(&mut caller, call);
         let opened = site.counter(1, "sessions_opened_total");
         let drain = drain(&site, 2, 1);
-        until_rest_has_gone(&site, &mut caller, 1);
+        until_idle_groups_have_moved(&site, &mut caller, 1);
         caller.silent = None;
         until_up(&mut caller, call);
-        succeeds(&site, drain);
+        expect_success(&site, drain);
         assert_eq!(member(&site.status(1), 1, "groups"), 0);
         if site.counter(1, "groups_cut_total") > 0 {
             // The handover's three-second limit expired before PPP could finish.
@@ -100,7 +100,7 @@ fn ppp_that_is_under_way_finishes_at_the_node_that_is_drained() {
 
 #[test]
 fn calls_that_arrive_while_a_node_is_stopped_are_completed() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let mut daemons: Vec<Process> = site.start_three().into();
     let mut caller = caller(&site, 1);
     // Act as if node 1 had withdrawn its routes.
@@ -127,8 +127,8 @@ fn calls_that_arrive_while_a_node_is_stopped_are_completed() {
 }
 
 #[test]
-fn all_that_are_stopped_at_once_wait_for_nobody_and_come_back_with_everything() {
-    let site = Site::new();
+fn all_nodes_stop_at_once_and_restart_with_their_sessions() {
+    let site = TestCluster::new();
     let daemons = site.start_three();
     let mut caller = caller(&site, 1);
     for daemon in &daemons {
@@ -145,47 +145,47 @@ fn all_that_are_stopped_at_once_wait_for_nobody_and_come_back_with_everything() 
 }
 
 #[test]
-fn drains_at_the_same_time_are_both_carried_out() {
-    let site = Site::new();
+fn concurrent_drains_all_succeed() {
+    let site = TestCluster::new();
     let _daemons = site.start_three();
     // Drain the same node three times. The later commands find the work already done.
     for order in [2, 3, 1].map(|asked| drain(&site, asked, 1)) {
-        succeeds(&site, order);
+        expect_success(&site, order);
     }
     assert_eq!(member(&site.status(2), 1, "groups"), 0);
-    site.until_whole(2, &[1, 2, 3]);
+    site.until_all_groups_owned(2, &[1, 2, 3]);
 
     // Drain both other nodes. Each may receive the other's groups, and then warns about that.
     for (node, order) in [2, 3].map(|node| (node, drain(&site, node, node))) {
-        let status = succeeds(&site, order);
+        let status = expect_success(&site, order);
         let groups = member(&status, node, "groups").as_u64();
         let warned = status["warnings"]
             .to_string()
             .contains("was assigned tunnel groups during the drain");
         assert_eq!(groups > Some(0), warned, "{status}");
     }
-    site.until_whole(1, &[1, 2, 3]);
+    site.until_all_groups_owned(1, &[1, 2, 3]);
 }
 
 #[test]
-fn a_node_that_dies_while_it_is_drained_is_drained_all_the_same() {
-    let site = Site::new();
+fn drain_succeeds_if_the_draining_node_is_killed() {
+    let site = TestCluster::new();
     let mut daemons: Vec<Process> = site.start_three().into();
     let mut caller = caller(&site, 1);
     let call = begin_call(&mut caller, 2);
     let order = drain(&site, 2, 1);
-    until_rest_has_gone(&site, &mut caller, 1);
+    until_idle_groups_have_moved(&site, &mut caller, 1);
     daemons.remove(0).stop(Signal::SIGKILL);
     caller.send_to(&site.address(2));
     caller.silent = None;
-    assert_eq!(member(&succeeds(&site, order), 1, "groups"), 0);
+    assert_eq!(member(&expect_success(&site, order), 1, "groups"), 0);
     until_up(&mut caller, call);
     assert_eq!(caller.lac.first().client.downs, 0);
 }
 
 #[test]
-fn a_leader_that_dies_during_a_drain_does_not_end_it() {
-    let site = Site::new();
+fn drain_succeeds_if_the_leader_is_killed() {
+    let site = TestCluster::new();
     let mut daemons: Vec<Process> = site.start_three().into();
     let leader = site.leader(1);
     let [drained, asked] = others(leader)[..] else {
@@ -194,21 +194,21 @@ fn a_leader_that_dies_during_a_drain_does_not_end_it() {
     let mut caller = caller(&site, drained);
     let call = begin_call(&mut caller, 2);
     let order = drain(&site, asked, drained);
-    until_rest_has_gone(&site, &mut caller, drained);
+    until_idle_groups_have_moved(&site, &mut caller, drained);
     daemons.remove(usize::from(leader) - 1).stop(Signal::SIGKILL);
     caller.silent = None;
-    succeeds(&site, order);
+    expect_success(&site, order);
     until_up(&mut caller, call);
     // The dead leader's groups go to both remaining nodes.
-    site.until_whole(asked, &[drained, asked]);
+    site.until_all_groups_owned(asked, &[drained, asked]);
     assert_eq!(caller.lac.first().client.downs, 0);
 }
 
 /// The tunnel is restored within the second after the handover in which the new owner waits for frames from
 /// the former owner.
 #[test]
-fn a_call_whose_address_is_refused_right_after_a_takeover_gets_another() {
-    let site = Site::new();
+fn address_rejected_right_after_a_handover_is_replaced() {
+    let site = TestCluster::new();
     let _daemons = site.start_three();
     let mut earlier = caller(&site, 1);
     let address = earlier.lac.first().client.address();
@@ -217,7 +217,7 @@ fn a_call_whose_address_is_refused_right_after_a_takeover_gets_another() {
     caller.until("the tunnel is up", |caller| caller.lac.established);
     let first = begin_call(&mut caller, 2);
     let drain = drain(&site, 2, 1);
-    until_rest_has_gone(&site, &mut caller, 1);
+    until_idle_groups_have_moved(&site, &mut caller, 1);
     // This call is held, and the next owner answers it. The first call, which delays the handover, may now
     // finish.
     let second = caller.place_call(1);
@@ -229,21 +229,21 @@ fn a_call_whose_address_is_refused_right_after_a_takeover_gets_another() {
     caller.silent = None;
     // The earlier subscriber must keep responding, or its session would be replaced.
     caller.until("the second subscriber is up", |caller| {
-        earlier.turn();
+        earlier.step();
         caller.lac.call(second).client.is_up()
     });
     assert_ne!(caller.lac.call(second).client.address(), address);
     until_up(&mut caller, first);
-    succeeds(&site, drain);
+    expect_success(&site, drain);
     let refused = [2, 3].map(|node| site.counter(node, "auth_address_refused_total"));
     assert_eq!(refused.iter().sum::<u64>(), 1, "by the next owner");
 }
 
 #[test]
-fn a_member_only_votes_and_serves_again_by_reloads_alone() {
-    let site = Site::new();
+fn member_becomes_a_witness_and_back_through_reloads() {
+    let site = TestCluster::new();
     let _daemons = site.start_three();
-    site.until_whole(1, &[1, 2, 3]);
+    site.until_all_groups_owned(1, &[1, 2, 3]);
     let third = "id = 3\n";
     for (owners, is_witness) in [(&[1, 2][..], true), (&[1, 2, 3], false)] {
         let role = format!("{third}witness = {is_witness}\n");
@@ -254,7 +254,7 @@ fn a_member_only_votes_and_serves_again_by_reloads_alone() {
                 format!("{head}[[member]]{members}")
             });
         }
-        site.until_whole(1, owners);
+        site.until_all_groups_owned(1, owners);
         site.until("it serves, or does not", || {
             let status = site.status(2);
             let serves = member(&status, 3, "groups").as_u64() > Some(0);

@@ -14,12 +14,12 @@ use holdfast_runtime::table::thread::handle::take_command;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
-use crate::fixture::{POOL, Site, text};
+use crate::fixture::{POOL, TestCluster, text};
 
 const WEEK_S: u64 = 7 * 86_400;
 
 /// Changes the data directory of node 1 as a start of the previous release would. Returns the table version.
-pub fn run_previous_release(site: &Site) -> u32 {
+pub fn run_previous_release(site: &TestCluster) -> u32 {
     let (node, log) = (NodeId::new(1), DiskLog::open(&site.path("1")).unwrap());
     let (mut replica, _) = Replica::open(ReplicaConfig::single(node, rand::random()), log).unwrap();
     replica.set_version_ceiling(VersionCeiling::At(ROLLBACK_VERSION));
@@ -33,8 +33,8 @@ pub fn run_previous_release(site: &Site) -> u32 {
     replica.table().version()
 }
 
-fn standalone() -> Site {
-    let site = Site::new();
+fn standalone() -> TestCluster {
+    let site = TestCluster::new();
     let mut config = fs::read_to_string(site.path("1.toml")).unwrap();
     config.replace_range(
         config.find("\n[cluster]").unwrap()..config.find("\n[[pool]]").unwrap(),
@@ -45,7 +45,7 @@ fn standalone() -> Site {
 }
 
 /// Waits until the pending finalization in `holdfast status` is as wanted. It is null if there is none.
-fn until_pending(site: &Site, node: u8, what: &str, is_wanted: impl Fn(&Value) -> bool) -> Value {
+fn until_pending(site: &TestCluster, node: u8, what: &str, is_wanted: impl Fn(&Value) -> bool) -> Value {
     let mut status = Value::Null;
     site.until(what, || {
         let output = site.holdfast(&["status", "--json", "--config", &format!("{node}.toml")]);
@@ -55,7 +55,7 @@ fn until_pending(site: &Site, node: u8, what: &str, is_wanted: impl Fn(&Value) -
     status["finalization"].take()
 }
 
-fn until_reason(site: &Site, node: u8, reason: &str) {
+fn until_reason(site: &TestCluster, node: u8, reason: &str) {
     until_pending(site, node, reason, |it| {
         it["reason"].as_str().is_some_and(|it| it.contains(reason))
     });
@@ -65,7 +65,7 @@ fn counted_s(pending: &Value) -> Option<u64> {
     Some(WEEK_S - pending["remaining_seconds"].as_u64()?)
 }
 
-fn set_auto_finalize(site: &Site, node: u8, value: &str) {
+fn set_auto_finalize(site: &TestCluster, node: u8, value: &str) {
     site.edit(node, |config| {
         format!(
             "[node]\nauto_finalize = '{value}'{}",
@@ -150,15 +150,15 @@ fn a_node_whose_binary_was_replaced_is_finalized_only_after_its_restart() {
 }
 
 #[test]
-fn every_member_must_agree_and_empty_nodes_do_not_finalize_the_cluster_that_they_join() {
-    let site = Site::new();
+fn finalization_needs_all_members_and_is_not_triggered_by_new_nodes() {
+    let site = TestCluster::new();
     run_previous_release(&site);
     [2, 3]
         .into_iter()
         .for_each(|node| site.configure(node, &[1, 2, 3], POOL, "join = true"));
     let [first, _second, _third] = [1, 2, 3].map(|node| site.start(node));
-    site.until_ordered(1, &["add", "2"]);
-    site.until_ordered(1, &["add", "3"]);
+    site.retry_on_leader(1, &["add", "2"]);
+    site.retry_on_leader(1, &["add", "3"]);
     until_pending(&site, 2, "there is a deadline", |it| counted_s(it).is_some());
     set_auto_finalize(&site, 3, "never");
     [1, 2]
@@ -168,7 +168,7 @@ fn every_member_must_agree_and_empty_nodes_do_not_finalize_the_cluster_that_they
 
     // The new leader remembers that node 1 supports the new version.
     first.stop(Signal::SIGTERM);
-    site.until_whole(2, &[2, 3]);
+    site.until_all_groups_owned(2, &[2, 3]);
     set_auto_finalize(&site, 3, "1s");
     for node in [2, 3] {
         until_reason(&site, node, "node 1 does not answer");
@@ -184,8 +184,8 @@ fn every_member_must_agree_and_empty_nodes_do_not_finalize_the_cluster_that_they
 }
 
 #[test]
-fn a_new_cluster_is_finalized_even_if_its_founders_restart_before_the_last_one_starts() {
-    let site = Site::new();
+fn new_cluster_is_finalized_even_if_nodes_restart_before_all_are_up() {
+    let site = TestCluster::new();
     let start_two = || {
         let daemons = [1, 2].map(|node| site.start(node));
         [1, 2]

@@ -1,4 +1,5 @@
-//! A panic of the session table: the report, the freeze, and restarts without a leader. `chaos table-panic` adds traffic.
+//! A panic of the session table: the report, the freeze, and restarts without a leader. `chaos table-panic`
+//! adds traffic.
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
@@ -10,12 +11,12 @@ use holdfast_lab::caller::ConnectedLac;
 use holdfast_planted_bugs::table_panic::VARIABLE;
 use serde_json::Value;
 
-use crate::fixture::{POOL, Site, member, text};
-use crate::single_call_lac::Line;
+use crate::fixture::{POOL, TestCluster, member, text};
+use crate::single_call_lac::SingleCallLac;
 use crate::test_lac::connect_lac;
 
 /// Starts a node whose table panics in `place`, `apply` or `derive`, at the call of [`trigger`].
-pub fn start_faulty(site: &Site, node: u8, place: &str) -> Process {
+pub fn start_faulty(site: &TestCluster, node: u8, place: &str) -> Process {
     let log = File::create(site.path(&format!("{node}.log"))).expect("a log");
     let mut command = site.command(&["run", "--config", &format!("{node}.toml")]);
     command.env(VARIABLE, format!("{place}:513"));
@@ -23,7 +24,7 @@ pub fn start_faulty(site: &Site, node: u8, place: &str) -> Process {
 }
 
 /// Places the fatal call at node 1, and waits until these nodes have panicked.
-pub fn trigger(site: &Site, nodes: &[u8]) -> ConnectedLac {
+pub fn trigger(site: &TestCluster, nodes: &[u8]) -> ConnectedLac {
     let mut caller = connect_lac(&site.address(1), 2);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     caller.place_call(1);
@@ -36,8 +37,8 @@ pub fn trigger(site: &Site, nodes: &[u8]) -> ConnectedLac {
 }
 
 /// Creates a cluster with HTTP listeners. `more` is appended to `[cluster]`.
-fn site_with_http(more: &str) -> Site {
-    let site = Site::new();
+fn cluster_with_http(more: &str) -> TestCluster {
+    let site = TestCluster::new();
     for node in 1..=3 {
         let more = format!("{more}\n[http]\nlisten = [\"{}:9701\"]", site.address(node));
         site.configure(node, &[1, 2, 3], POOL, &more);
@@ -45,14 +46,14 @@ fn site_with_http(more: &str) -> Site {
     site
 }
 
-fn start_cluster(site: &Site, places: [&str; 3]) -> [Process; 3] {
+fn start_cluster(site: &TestCluster, places: [&str; 3]) -> [Process; 3] {
     let daemons = [1, 2, 3].map(|node| start_faulty(site, node, places[usize::from(node) - 1]));
-    (1..=3).for_each(|node| site.until_whole(node, &[1, 2, 3]));
+    (1..=3).for_each(|node| site.until_all_groups_owned(node, &[1, 2, 3]));
     daemons
 }
 
 /// The whole HTTP response; empty if the node does not listen.
-fn get(site: &Site, node: u8, path: &str) -> String {
+fn get(site: &TestCluster, node: u8, path: &str) -> String {
     let mut response = String::new();
     let _ = TcpStream::connect((site.address(node), 9701)).and_then(|mut stream| {
         write!(stream, "GET {path} HTTP/1.0\r\n\r\n")?;
@@ -62,7 +63,7 @@ fn get(site: &Site, node: u8, path: &str) -> String {
 }
 
 /// The output of a command, or its error message.
-fn run(site: &Site, node: u8, command: &[&str]) -> Result<String, String> {
+fn run(site: &TestCluster, node: u8, command: &[&str]) -> Result<String, String> {
     let output = site.holdfast(&[command, &["--config", &format!("{node}.toml")]].concat());
     output
         .status
@@ -77,7 +78,7 @@ fn assert_contains(text: &str, part: &str) {
 }
 
 /// Checks every report of a frozen node, and returns where it has failed.
-fn check_reports(site: &Site, node: u8) -> String {
+fn check_reports(site: &TestCluster, node: u8) -> String {
     let answer = |command: &[&str]| run(site, node, command).expect("a frozen node answers");
     let json = |command| serde_json::from_str::<Value>(&answer(&[command, "--json"])).expect("JSON");
     let status = json("status");
@@ -117,7 +118,7 @@ fn check_reports(site: &Site, node: u8) -> String {
 }
 
 /// Checks that node 1 reports why it cannot start, and exits.
-fn check_failed_start(site: &Site, place: &str, position: &str) {
+fn check_failed_start(site: &TestCluster, place: &str, position: &str) {
     let daemon = start_faulty(site, 1, place);
     site.until("the metric is set", || {
         get(site, 1, "/metrics").contains("holdfast_table_failed 1\n")
@@ -128,7 +129,7 @@ fn check_failed_start(site: &Site, place: &str, position: &str) {
     assert_contains(&site.log(1), position);
 }
 
-fn stop_in_turn(site: &Site, node: u8) -> Process {
+fn stop_in_turn(site: &TestCluster, node: u8) -> Process {
     let mut command = site.command(&["shutdown", "--in-turn", "--config", &format!("{node}.toml")]);
     let said = File::create(site.path("turn.log")).expect("a log");
     Process::start(command.stdout(Stdio::null()).stderr(said))
@@ -136,10 +137,10 @@ fn stop_in_turn(site: &Site, node: u8) -> Process {
 
 #[test]
 fn all_members_freeze_and_are_replaced_one_by_one() {
-    let site = site_with_http("");
+    let site = cluster_with_http("");
     // Node 3 panics with the pools locked.
     let [first, second, third] = start_cluster(&site, ["apply", "apply", "derive"]);
-    let mut line = Line::dial(&site, 1, 1);
+    let mut line = SingleCallLac::dial(&site, 1, 1);
     line.until_up();
     site.until("ride-through is possible", || {
         (1..=3).all(|node| site.status(node)["table_version"].as_u64() >= Some(12))
@@ -169,7 +170,7 @@ fn all_members_freeze_and_are_replaced_one_by_one() {
     let _second = site.start(2);
     assert_eq!([last_turn, third].map(Process::end), [Some(0); 2]);
     let _third = site.start(3);
-    site.until_whole(3, &[1, 2, 3]);
+    site.until_all_groups_owned(3, &[1, 2, 3]);
     line.until_answered();
     fatal.place_call(2);
     fatal.until("calls work again", |caller| {
@@ -179,9 +180,9 @@ fn all_members_freeze_and_are_replaced_one_by_one() {
 
 #[test]
 fn a_frozen_member_exits_when_the_others_forward() {
-    let site = site_with_http("");
+    let site = cluster_with_http("");
     let [_first, _second, third] = start_cluster(&site, ["nowhere", "nowhere", "apply"]);
-    let mut line = Line::dial(&site, 3, 1);
+    let mut line = SingleCallLac::dial(&site, 3, 1);
     line.until_up();
     trigger(&site, &[3]);
     site.until("the others report it", || {
@@ -189,13 +190,13 @@ fn a_frozen_member_exits_when_the_others_forward() {
     });
     assert_eq!(third.end(), Some(1));
     assert_contains(&site.log(3), "another member forwards the traffic");
-    line.lead_to(&site, 1);
+    line.route_to(&site, 1);
     line.until_answered();
 }
 
 #[test]
 fn a_standalone_node_reports_the_panic_and_exits() {
-    let site = site_with_http("");
+    let site = cluster_with_http("");
     site.configure(
         1,
         &[],
@@ -207,7 +208,7 @@ fn a_standalone_node_reports_the_panic_and_exits() {
     config.replace_range(cluster..http, "");
     fs::write(site.path("1.toml"), config).expect("written");
     let daemon = start_faulty(&site, 1, "derive");
-    let mut line = Line::dial(&site, 1, 1);
+    let mut line = SingleCallLac::dial(&site, 1, 1);
     line.until_up();
     trigger(&site, &[1]);
     assert_eq!(daemon.end(), Some(1));
@@ -223,7 +224,7 @@ mod long {
 
     #[test]
     fn frozen_members_exit_at_the_isolation_limit() {
-        let site = site_with_http("isolation_limit = 60");
+        let site = cluster_with_http("isolation_limit = 60");
         let daemons = start_cluster(&site, ["apply"; 3]);
         trigger(&site, &[1, 2, 3]);
         assert_eq!(daemons.map(Process::end), [Some(1); 3]);

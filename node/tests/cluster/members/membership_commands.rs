@@ -3,11 +3,11 @@
 use holdfast_host::process::Process;
 use nix::sys::signal::Signal;
 
-use crate::fixture::{Site, member, others, stop_all, text};
+use crate::fixture::{TestCluster, member, others, stop_all, text};
 
 #[test]
-fn a_node_that_was_removed_says_so_and_comes_back_when_it_is_added() {
-    let site = Site::new();
+fn removed_node_reports_its_removal_and_can_be_added_again() {
+    let site = TestCluster::new();
     let mut daemons: Vec<Process> = site.start_three().into();
     let leader = site.leader(1);
     let [removed, asked] = *others(leader) else {
@@ -41,7 +41,7 @@ fn a_node_that_was_removed_says_so_and_comes_back_when_it_is_added() {
 
     // Remove the node while it is stopped.
     daemons.remove(usize::from(removed) - 1).stop(Signal::SIGTERM);
-    site.until_ordered(asked, &["remove", &id]);
+    site.retry_on_leader(asked, &["remove", &id]);
     let _third = site.start(removed);
     site.until("it waits to be added", || {
         site.log(removed).contains("waiting to be added")
@@ -56,15 +56,15 @@ fn a_node_that_was_removed_says_so_and_comes_back_when_it_is_added() {
             "{said}"
         );
     }
-    site.until_ordered(asked, &["add", &id]);
+    site.retry_on_leader(asked, &["add", &id]);
     site.until("it is whole", || {
         member(&site.status(removed), removed, "membership") == "voter"
     });
 }
 
 #[test]
-fn how_far_each_node_is_is_shown() {
-    let site = Site::new();
+fn status_shows_the_replication_lag_of_each_node() {
+    let site = TestCluster::new();
     let mut daemons: Vec<Process> = site.start_three().into();
     let number = |node: u8, of: u8, key: &str| member(&site.status(node), of, key).as_u64();
     site.until("all have applied much the same", || {

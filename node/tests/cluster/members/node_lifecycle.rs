@@ -6,17 +6,17 @@ use std::os::unix::fs::PermissionsExt;
 use holdfast_host::process::Process;
 use nix::sys::signal::Signal;
 
-use crate::fixture::{POOL, Site, member, others, stop_all, text};
+use crate::fixture::{POOL, TestCluster, member, others, stop_all, text};
 
 #[test]
-fn the_groups_of_a_killed_node_go_elsewhere_and_all_start_again() {
-    let site = Site::new();
+fn groups_of_a_killed_node_fail_over_and_the_cluster_can_restart() {
+    let site = TestCluster::new();
     let mut daemons: Vec<Process> = site.start_three().into();
     let dead = site.leader(1);
     daemons.remove(usize::from(dead) - 1).stop(Signal::SIGKILL);
     let living = others(dead);
     for node in &living {
-        site.until_whole(*node, &living);
+        site.until_all_groups_owned(*node, &living);
         assert_eq!(member(&site.status(*node), dead, "groups"), 0);
     }
     stop_all(daemons, Signal::SIGKILL);
@@ -25,12 +25,12 @@ fn the_groups_of_a_killed_node_go_elsewhere_and_all_start_again() {
 
 #[test]
 fn a_founding_member_that_starts_late_gets_its_share() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let _first = [1, 2].map(|node| site.start(node));
-    site.until_whole(1, &[1, 2]);
+    site.until_all_groups_owned(1, &[1, 2]);
     let _third = site.start(3);
-    site.until_even(1, &[1, 2, 3]);
-    site.until_ordered(1, &["drain", "3"]);
+    site.until_balanced(1, &[1, 2, 3]);
+    site.retry_on_leader(1, &["drain", "3"]);
     std::thread::sleep(std::time::Duration::from_secs(1));
     assert_eq!(
         member(&site.status(1), 3, "groups"),
@@ -40,8 +40,8 @@ fn a_founding_member_that_starts_late_gets_its_share() {
 }
 
 #[test]
-fn a_leader_that_is_told_to_stop_passes_the_lead_on_first() {
-    let site = Site::new();
+fn stopping_leader_transfers_the_leadership_first() {
+    let site = TestCluster::new();
     let mut daemons: Vec<Process> = site.start_three().into();
     let first = site.leader(1);
     assert_eq!(site.leader(first), first);
@@ -49,13 +49,13 @@ fn a_leader_that_is_told_to_stop_passes_the_lead_on_first() {
     let log = site.log(first);
     assert!(log.contains("transferred the leadership"), "{log}");
     let living = others(first);
-    site.until_whole(living[0], &living);
+    site.until_all_groups_owned(living[0], &living);
     assert_ne!(site.leader(living[0]), first);
 }
 
 #[test]
-fn other_pools_are_refused_and_other_secrets_are_named() {
-    let site = Site::new();
+fn different_pools_prevent_a_start_and_different_secrets_cause_a_warning() {
+    let site = TestCluster::new();
     let mut daemons: Vec<Process> = site.start_three().into();
     daemons.remove(2).stop(Signal::SIGTERM);
 
@@ -77,7 +77,7 @@ fn other_pools_are_refused_and_other_secrets_are_named() {
     fs::write(file, other).expect("written");
     let _third = site.start(3);
     // This holds whether or not node 3 returned before the others took its groups.
-    site.until_whole(3, &[1, 2, 3]);
+    site.until_all_groups_owned(3, &[1, 2, 3]);
     let named = |node: u8, of: u8| {
         let texts = member(&site.status(node), of, "disagreements").to_string();
         texts.contains("has different LACs, policies, filters, users or secrets")
@@ -98,8 +98,8 @@ fn other_pools_are_refused_and_other_secrets_are_named() {
 }
 
 #[test]
-fn a_second_process_under_one_id_is_refused_and_named() {
-    let site = Site::new();
+fn duplicate_node_id_is_refused_and_reported() {
+    let site = TestCluster::new();
     let _daemons = site.start_three();
     // As if the files of node 3 had been copied to another host.
     let copied = fs::read_to_string(site.path("3.toml")).expect("written");
@@ -121,12 +121,12 @@ fn a_second_process_under_one_id_is_refused_and_named() {
         site.log(4)
             .contains("the peer refused this node; see the peer's log for the reason")
     });
-    (1..=3).for_each(|node| site.until_whole(node, &[1, 2, 3]));
+    (1..=3).for_each(|node| site.until_all_groups_owned(node, &[1, 2, 3]));
 }
 
 #[test]
-fn members_come_and_go() {
-    let site = Site::new();
+fn members_can_be_added_and_removed() {
+    let site = TestCluster::new();
     let daemons = site.start_three();
     site.configure(1, &[1, 2, 4], POOL, "");
     let refused = site.holdfast(&["reload", "--config", "1.toml"]);
@@ -155,18 +155,18 @@ fn members_come_and_go() {
 
     site.configure(4, &[1, 2, 3, 4], POOL, "join = true");
     let fourth = site.start(4);
-    site.until_ordered(1, &["add", "4"]);
+    site.retry_on_leader(1, &["add", "4"]);
     site.until("it knows that it votes", || {
         member(&site.status(4), 4, "membership") == "voter"
     });
-    site.until_ordered(1, &["undrain", "4"]);
+    site.retry_on_leader(1, &["undrain", "4"]);
     site.until("it owns groups", || {
         member(&site.status(2), 4, "groups").as_u64() > Some(0)
     });
-    site.until_whole(2, &[1, 2, 3, 4]);
+    site.until_all_groups_owned(2, &[1, 2, 3, 4]);
 
-    site.until_ordered(1, &["remove", "4"]);
-    site.until_whole(2, &[1, 2, 3]);
+    site.retry_on_leader(1, &["remove", "4"]);
+    site.until_all_groups_owned(2, &[1, 2, 3]);
     assert_eq!(member(&site.status(site.leader(1)), 4, "membership"), "none");
     drop(fourth);
     for node in 1..=3 {
@@ -184,13 +184,13 @@ fn members_come_and_go() {
     let rest = others(leader);
     let removed = site.cluster(leader, &["remove", &leader.to_string()]);
     assert!(removed.status.success(), "{}", text(&removed.stderr));
-    site.until_whole(rest[0], &rest);
+    site.until_all_groups_owned(rest[0], &rest);
     drop(daemons);
 }
 
 #[test]
-fn a_node_that_lost_its_disk_says_how_to_come_back_and_does() {
-    let site = Site::new();
+fn node_that_lost_its_disk_can_be_replaced_as_its_log_advises() {
+    let site = TestCluster::new();
     let mut daemons: Vec<Process> = site.start_three().into();
     let lost = others(site.leader(1))[0];
     daemons.remove(usize::from(lost) - 1).stop(Signal::SIGKILL);
@@ -202,10 +202,10 @@ fn a_node_that_lost_its_disk_says_how_to_come_back_and_does() {
         "{log}"
     );
     let living = others(lost);
-    site.until_whole(living[0], &living);
+    site.until_all_groups_owned(living[0], &living);
 
     // Follow the log's advice: remove the node, and add it as a new member.
-    site.until_ordered(living[0], &["remove", &lost.to_string()]);
+    site.retry_on_leader(living[0], &["remove", &lost.to_string()]);
     let members = [living[0], living[1], 4];
     for node in &living {
         site.configure(*node, &members, POOL, "");
@@ -214,11 +214,11 @@ fn a_node_that_lost_its_disk_says_how_to_come_back_and_does() {
     }
     site.configure(4, &members, POOL, "join = true");
     daemons.push(site.start(4));
-    site.until_ordered(living[0], &["add", "4"]);
+    site.retry_on_leader(living[0], &["add", "4"]);
     site.until("it owns groups", || {
-        site.until_ordered(living[0], &["rebalance"]);
+        site.retry_on_leader(living[0], &["rebalance"]);
         member(&site.status(living[0]), 4, "groups").as_u64() > Some(0)
     });
-    site.until_whole(living[1], &members);
+    site.until_all_groups_owned(living[1], &members);
     assert_eq!(site.status(living[1])["warnings"], serde_json::json!([]));
 }

@@ -8,25 +8,25 @@ use std::fs;
 use holdfast_host::process::Process;
 use nix::sys::signal::Signal;
 
-use crate::fixture::{POOL, Site, member, others, stop_all, text};
-use crate::single_call_lac::Line;
+use crate::fixture::{POOL, TestCluster, member, others, stop_all, text};
+use crate::single_call_lac::SingleCallLac;
 
-fn recover(site: &Site, node: u8, more: &[&str]) -> std::process::Output {
+fn recover(site: &TestCluster, node: u8, more: &[&str]) -> std::process::Output {
     let file = format!("{node}.toml");
     let args = [&["cluster", "recover", "--config", &file], more].concat();
     site.holdfast(&args)
 }
 
 #[test]
-fn a_survivor_serves_all_sessions_again_and_the_lost_are_added_anew() {
-    let site = Site::new();
+fn recovered_node_serves_all_sessions_and_lost_nodes_can_rejoin() {
+    let site = TestCluster::new();
     let mut daemons: Vec<Process> = site.start_three().into();
     let survivor = others(site.leader(1))[0];
     let lost = others(survivor);
     // The survivor owns one session, and a node that will be lost owns the other.
-    let mut own = Line::dial(&site, survivor, 1);
+    let mut own = SingleCallLac::dial(&site, survivor, 1);
     own.until_up();
-    let mut theirs = Line::dial(&site, lost[0], 2);
+    let mut theirs = SingleCallLac::dial(&site, lost[0], 2);
     theirs.until_up();
     let sessions = || {
         let listed = site.holdfast(&["sessions", "--config", &format!("{survivor}.toml")]);
@@ -64,9 +64,9 @@ fn a_survivor_serves_all_sessions_again_and_the_lost_are_added_anew() {
         text(&done.stderr)
     );
     let _first = site.start(survivor);
-    site.until_whole(survivor, &[survivor]);
+    site.until_all_groups_owned(survivor, &[survivor]);
     own.until_answered();
-    theirs.lead_to(&site, survivor);
+    theirs.route_to(&site, survivor);
     theirs.until_answered();
 
     let members = [1, 2, 3];
@@ -74,10 +74,10 @@ fn a_survivor_serves_all_sessions_again_and_the_lost_are_added_anew() {
     for node in &lost {
         site.configure(*node, &members, POOL, "join = true");
         added.push(site.start(*node));
-        site.until_ordered(survivor, &["add", &node.to_string()]);
+        site.retry_on_leader(survivor, &["add", &node.to_string()]);
     }
-    site.until_ordered(survivor, &["rebalance"]);
-    site.until_whole(lost[0], &members);
+    site.retry_on_leader(survivor, &["rebalance"]);
+    site.until_all_groups_owned(lost[0], &members);
     for node in members {
         assert!(member(&site.status(lost[1]), node, "groups").as_u64() > Some(0));
     }
@@ -86,14 +86,14 @@ fn a_survivor_serves_all_sessions_again_and_the_lost_are_added_anew() {
 }
 
 #[test]
-fn a_lost_majority_that_comes_back_ends_when_it_meets_the_recovered_node() {
-    let site = Site::new();
+fn old_majority_exits_when_it_reaches_the_recovered_node() {
+    let site = TestCluster::new();
     let mut daemons: Vec<Process> = site.start_three().into();
     stop_all(daemons.drain(..), Signal::SIGKILL);
     let done = recover(&site, 1, &["--force"]);
     assert!(done.status.success(), "{}", text(&done.stderr));
     let first = site.start(1);
-    site.until_whole(1, &[1]);
+    site.until_all_groups_owned(1, &[1]);
 
     let old = [2, 3].map(|node| site.start(node));
     for (node, daemon) in [2, 3].into_iter().zip(old) {
@@ -104,7 +104,7 @@ fn a_lost_majority_that_comes_back_ends_when_it_meets_the_recovered_node() {
             "{log}"
         );
     }
-    site.until_whole(1, &[1]);
+    site.until_all_groups_owned(1, &[1]);
     assert!(
         site.log(1)
             .contains("has data from before the cluster was recovered")
@@ -113,17 +113,17 @@ fn a_lost_majority_that_comes_back_ends_when_it_meets_the_recovered_node() {
     // This time the old majority forms a quorum before the recovered node starts.
     first.stop(Signal::SIGTERM);
     let old = [2, 3].map(|node| site.start(node));
-    site.until_whole(2, &[2, 3]);
+    site.until_all_groups_owned(2, &[2, 3]);
     let _first = site.start(1);
     for daemon in old {
         assert_eq!(daemon.end(), Some(1));
     }
-    site.until_whole(1, &[1]);
+    site.until_all_groups_owned(1, &[1]);
 }
 
 #[test]
-fn what_cannot_be_recovered_is_refused_and_left_as_it_is() {
-    let site = Site::new();
+fn impossible_recovery_is_refused_without_changing_data() {
+    let site = TestCluster::new();
     let nothing = recover(&site, 1, &["--force"]);
     assert!(
         text(&nothing.stderr).contains("the data directory does not exist"),
@@ -132,7 +132,7 @@ fn what_cannot_be_recovered_is_refused_and_left_as_it_is() {
     assert!(!site.path("1").exists());
     let mut daemons: Vec<Process> = site.start_three().into();
     daemons.remove(0).stop(Signal::SIGTERM);
-    a_healthy_cluster_is_left_alone(&site);
+    assert_refused_while_quorum_exists(&site);
     stop_all(daemons.drain(..), Signal::SIGTERM);
 
     let segment = fs::read_dir(site.path("2"))
@@ -173,7 +173,7 @@ fn what_cannot_be_recovered_is_refused_and_left_as_it_is() {
 }
 
 /// Asserts that the stopped node 1 cannot be recovered while the other nodes have a quorum.
-fn a_healthy_cluster_is_left_alone(site: &Site) {
+fn assert_refused_while_quorum_exists(site: &TestCluster) {
     let refused = recover(site, 1, &["--force"]);
     let said = text(&refused.stderr);
     assert_eq!(refused.status.code(), Some(1), "{said}");
@@ -190,5 +190,5 @@ fn a_healthy_cluster_is_left_alone(site: &Site) {
     };
     let folder = fs::read_dir(site.path("1")).expect("its data");
     assert!(!folder.flatten().any(begins), "nothing was written");
-    site.until_whole(2, &[2, 3]);
+    site.until_all_groups_owned(2, &[2, 3]);
 }

@@ -30,13 +30,13 @@ pub struct State {
 }
 
 /// A mock next LNS. Its thread ends on drop.
-pub struct Lns {
+pub struct MockLns {
     /// The address that receives SCCRQs.
     pub address: SocketAddr,
     state: Arc<Mutex<State>>,
 }
 
-impl Lns {
+impl MockLns {
     /// With `other_port`, everything after the SCCRQ uses a second socket.
     pub fn start(ip: &str, other_port: bool) -> Self {
         let bind = || UdpSocket::bind((ip, 0)).expect("an address of loopback");
@@ -46,7 +46,7 @@ impl Lns {
         let (shared, started) = (Arc::downgrade(&state), Instant::now());
         std::thread::spawn(move || {
             while let Some(state) = shared.upgrade() {
-                turn(&sockets, &state, started.elapsed());
+                poll_sockets(&sockets, &state, started.elapsed());
             }
         });
         Self { address, state }
@@ -57,7 +57,7 @@ impl Lns {
     }
 }
 
-fn turn(sockets: &[UdpSocket], state: &Mutex<State>, now: Duration) {
+fn poll_sockets(sockets: &[UdpSocket], state: &Mutex<State>, now: Duration) {
     let (mut buffer, main) = ([0; 2048], sockets.len() - 1);
     for (index, socket) in sockets.iter().enumerate() {
         socket.set_read_timeout(Some(POLL)).expect("a timeout");
@@ -116,12 +116,12 @@ impl State {
 }
 
 /// A mock RADIUS server that accepts every login. Its thread ends on drop.
-pub struct Accepting {
+pub struct AcceptAllRadius {
     pub port: u16,
     _alive: Arc<()>,
 }
 
-impl Accepting {
+impl AcceptAllRadius {
     pub fn start(ip: &str, fill: impl Fn(&mut Builder) + Send + 'static) -> Self {
         let socket = UdpSocket::bind((ip, 0)).expect("an address of loopback");
         socket.set_read_timeout(Some(10 * POLL)).expect("a timeout");

@@ -1,5 +1,5 @@
-//! Tunnel switching with LNSs that answer from another port, restart or refuse, and the limits of a switched session. The node under test
-//! is node 4, standalone.
+//! Tunnel switching with LNSs that answer from another port, restart or refuse, and the limits of a switched
+//! session. The node under test is node 4, standalone.
 
 use std::fs;
 use std::net::UdpSocket;
@@ -9,23 +9,23 @@ use std::time::SystemTime;
 use holdfast_aaa::radius::{Builder, Packet};
 use holdfast_config::radius_attributes::dictionary::vendor::MIKROTIK;
 use holdfast_config::radius_attributes::dictionary::{Code, attribute};
-use holdfast_host::process::{PATIENCE, Process};
+use holdfast_host::process::{Process, WAIT_TIMEOUT};
 use holdfast_lab::caller::ConnectedLac;
 use holdfast_lns::terminate_cause;
 use holdfast_protocol::Secret;
 use nix::sys::signal::Signal;
 
-use super::mocks::{Accepting, Lns};
+use super::mocks::{AcceptAllRadius, MockLns};
 use super::sessions;
-use crate::fixture::{POOL, SECRET, Site, text};
-use crate::mock_radius::{SECRET as RADIUS_SECRET, START, STOP, Server};
+use crate::fixture::{POOL, SECRET, TestCluster, text};
+use crate::mock_radius::{MockRadius, SECRET as RADIUS_SECRET, START, STOP};
 use crate::test_lac::connect_lac;
 
 /// The user of the first call.
 const USER: &str = "257";
 const MIKROTIK_RATE_LIMIT: u8 = 8;
 
-pub fn start(site: &Site, sections: &str) -> Process {
+pub fn start(site: &TestCluster, sections: &str) -> Process {
     let (folder, address) = (site.folder.path().display(), site.address(4));
     let file = site.path("4.toml");
     let config = format!(
@@ -45,24 +45,24 @@ fn forward_to(endpoint: impl std::fmt::Display, more: &str) -> String {
     format!("[[forward]]\nname = \"shop\"\nlacs = [\"any\"]\nendpoints = [\"{endpoint}\"]\n{more}")
 }
 
-pub fn lac(site: &Site) -> ConnectedLac {
+pub fn lac(site: &TestCluster) -> ConnectedLac {
     let mut caller = connect_lac(&site.address(4), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     caller
 }
 
 /// A node whose RADIUS server switches every user to `endpoints`.
-struct Ordered {
-    accounting: Server,
-    _access: Accepting,
+struct RadiusSwitchedNode {
+    accounting: MockRadius,
+    _access: AcceptAllRadius,
     daemon: Process,
 }
 
-impl Ordered {
-    fn start(site: &Site, endpoints: String, more: fn(&mut Builder)) -> Self {
+impl RadiusSwitchedNode {
+    fn start(site: &TestCluster, endpoints: String, more: fn(&mut Builder)) -> Self {
         let (ip, own) = (site.address(0), site.address(4));
-        let accounting = Server::start(&ip);
-        let access = Accepting::start(&ip, move |reply| {
+        let accounting = MockRadius::start(&ip);
+        let access = AcceptAllRadius::start(&ip, move |reply| {
             more(reply.tagged_octets(attribute::TUNNEL_SERVER_ENDPOINT, 1, endpoints.as_bytes()));
         });
         let sections = format!(
@@ -81,19 +81,19 @@ impl Ordered {
 
     /// Waits for the Stop of the first session.
     fn terminate_cause(&self, caller: &mut ConnectedLac) -> Option<u32> {
-        caller.until("the Stop is sent", |_| !self.accounting.heard(STOP).is_empty());
-        self.accounting.heard(STOP)[0].number(attribute::ACCT_TERMINATE_CAUSE)
+        caller.until("the Stop is sent", |_| !self.accounting.records(STOP).is_empty());
+        self.accounting.records(STOP)[0].number(attribute::ACCT_TERMINATE_CAUSE)
     }
 }
 
 /// Sends a request about [`USER`], and returns the code of the answer and its Error-Cause.
 pub fn request(
-    site: &Site,
+    site: &TestCluster,
     code: Code,
     fill: impl FnOnce(&mut Builder) -> &mut Builder,
 ) -> (Code, Option<u32>) {
     let socket = UdpSocket::bind((site.address(0), 0)).expect("an address of loopback");
-    socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    socket.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
     let now = SystemTime::UNIX_EPOCH.elapsed().expect("after 1970").as_secs();
     let mut builder = Builder::new(code, 1);
     fill(builder.message_authenticator())
@@ -108,7 +108,7 @@ pub fn request(
     (answer.code(), cause.and_then(|cause| cause.u32().ok()))
 }
 
-pub fn until_why_says(site: &Site, words: &str) {
+pub fn until_why_contains(site: &TestCluster, words: &str) {
     site.until(words, || {
         text(&site.holdfast(&["why", USER, "--config", "4.toml"]).stdout).contains(words)
     });
@@ -116,8 +116,8 @@ pub fn until_why_says(site: &Site, words: &str) {
 
 #[test]
 fn the_port_of_the_sccrp_is_kept_and_its_tunnel_reused_after_a_crash() {
-    let site = Site::new();
-    let lns = Lns::start(&site.address(1), true);
+    let site = TestCluster::new();
+    let lns = MockLns::start(&site.address(1), true);
     let daemon = start(&site, &forward_to(lns.address, ""));
     let mut caller = lac(&site);
     caller.place_call(1);
@@ -132,8 +132,8 @@ fn the_port_of_the_sccrp_is_kept_and_its_tunnel_reused_after_a_crash() {
 
 #[test]
 fn a_site_is_dialled_by_name_and_may_answer_from_another_port() {
-    let site = Site::new();
-    let lns = Lns::start("127.0.0.1", true);
+    let site = TestCluster::new();
+    let lns = MockLns::start("127.0.0.1", true);
     let line = format!(
         "[[site]]\nname = \"far\"\nendpoints = [\"localhost:{}\"]\nuser = \"us\"\npassword = \"pw\"\n",
         lns.address.port()
@@ -149,8 +149,8 @@ fn a_site_is_dialled_by_name_and_may_answer_from_another_port() {
 
 #[test]
 fn a_call_gets_through_in_a_new_tunnel_after_the_next_lns_has_restarted() {
-    let site = Site::new();
-    let lns = Lns::start(&site.address(1), false);
+    let site = TestCluster::new();
+    let lns = MockLns::start(&site.address(1), false);
     let daemon = start(&site, &forward_to(lns.address, ""));
     let mut caller = lac(&site);
     caller.place_call(1);
@@ -166,8 +166,8 @@ fn a_call_gets_through_in_a_new_tunnel_after_the_next_lns_has_restarted() {
 
 #[test]
 fn an_lns_with_another_secret_is_not_dialled_for_every_call() {
-    let site = Site::new();
-    let lns = Lns::start(&site.address(1), false);
+    let site = TestCluster::new();
+    let lns = MockLns::start(&site.address(1), false);
     lns.state().secret = Some(Secret::new("theirs"));
     let daemon = start(&site, &forward_to(lns.address, "secret = \"ours\"\n"));
     let mut caller = lac(&site);
@@ -183,10 +183,10 @@ fn an_lns_with_another_secret_is_not_dialled_for_every_call() {
 }
 
 #[test]
-fn lnss_in_one_list_share_the_load_and_the_backup_gets_none() {
-    let site = Site::new();
-    let [a, b, backup] = [1, 2, 3].map(|node| Lns::start(&site.address(node), false));
-    let node = Ordered::start(
+fn lns_endpoints_share_the_load_and_the_backup_gets_none() {
+    let site = TestCluster::new();
+    let [a, b, backup] = [1, 2, 3].map(|node| MockLns::start(&site.address(node), false));
+    let node = RadiusSwitchedNode::start(
         &site,
         format!("{},{}/{}", a.address, b.address, backup.address),
         |_| {},
@@ -203,22 +203,22 @@ fn lnss_in_one_list_share_the_load_and_the_backup_gets_none() {
 
 #[test]
 fn a_name_without_a_usable_address_clears_the_call() {
-    let site = Site::new();
+    let site = TestCluster::new();
     // It resolves without a DNS server, to the address of the LAC.
-    let node = Ordered::start(&site, "localhost".to_owned(), |_| {});
+    let node = RadiusSwitchedNode::start(&site, "localhost".to_owned(), |_| {});
     let mut caller = lac(&site);
     let call = caller.place_call(1);
     caller.until("the call is cleared", |caller| caller.lac.call(call).over);
     assert!(!caller.lac.call(call).client.is_up());
-    until_why_says(&site, "switching loop");
+    until_why_contains(&site, "switching loop");
     node.daemon.stop(Signal::SIGTERM);
 }
 
 #[test]
 fn the_idle_timeout_ends_a_switched_session() {
-    let site = Site::new();
-    let lns = Lns::start(&site.address(1), false);
-    let node = Ordered::start(&site, lns.address.to_string(), |reply| {
+    let site = TestCluster::new();
+    let lns = MockLns::start(&site.address(1), false);
+    let node = RadiusSwitchedNode::start(&site, lns.address.to_string(), |reply| {
         reply.u32(attribute::IDLE_TIMEOUT, 2);
     });
     let mut caller = lac(&site);
@@ -239,13 +239,15 @@ fn the_idle_timeout_ends_a_switched_session() {
 }
 
 #[test]
-fn a_coa_request_sets_the_session_timeout_which_survives_a_crash_and_cannot_set_a_rate_limit() {
-    let site = Site::new();
-    let lns = Lns::start(&site.address(1), false);
-    let mut node = Ordered::start(&site, lns.address.to_string(), |_| {});
+fn coa_sets_a_persistent_timeout_but_no_rate_on_a_switched_session() {
+    let site = TestCluster::new();
+    let lns = MockLns::start(&site.address(1), false);
+    let mut node = RadiusSwitchedNode::start(&site, lns.address.to_string(), |_| {});
     let mut caller = lac(&site);
     caller.place_call(1);
-    caller.until("the Start is sent", |_| !node.accounting.heard(START).is_empty());
+    caller.until("the Start is sent", |_| {
+        !node.accounting.records(START).is_empty()
+    });
     let rate_limit = request(&site, Code::COA_REQUEST, |request| {
         request.vendor(MIKROTIK, MIKROTIK_RATE_LIMIT, b"1M/1M")
     });
@@ -265,12 +267,14 @@ fn a_coa_request_sets_the_session_timeout_which_survives_a_crash_and_cannot_set_
 
 #[test]
 fn a_disconnect_request_ends_both_calls_as_an_admin_reset() {
-    let site = Site::new();
-    let lns = Lns::start(&site.address(1), false);
-    let node = Ordered::start(&site, lns.address.to_string(), |_| {});
+    let site = TestCluster::new();
+    let lns = MockLns::start(&site.address(1), false);
+    let node = RadiusSwitchedNode::start(&site, lns.address.to_string(), |_| {});
     let mut caller = lac(&site);
     let call = caller.place_call(1);
-    caller.until("the Start is sent", |_| !node.accounting.heard(START).is_empty());
+    caller.until("the Start is sent", |_| {
+        !node.accounting.records(START).is_empty()
+    });
     let answer = request(&site, Code::DISCONNECT_REQUEST, |request| request);
     assert_eq!(answer, (Code::DISCONNECT_ACK, None));
     assert_eq!(
@@ -290,12 +294,14 @@ fn a_disconnect_request_ends_both_calls_as_an_admin_reset() {
 
 #[test]
 fn a_subscriber_who_hangs_up_is_accounted_as_a_user_request() {
-    let site = Site::new();
-    let lns = Lns::start(&site.address(1), false);
-    let node = Ordered::start(&site, lns.address.to_string(), |_| {});
+    let site = TestCluster::new();
+    let lns = MockLns::start(&site.address(1), false);
+    let node = RadiusSwitchedNode::start(&site, lns.address.to_string(), |_| {});
     let mut caller = lac(&site);
     let call = caller.place_call(1);
-    caller.until("the Start is sent", |_| !node.accounting.heard(START).is_empty());
+    caller.until("the Start is sent", |_| {
+        !node.accounting.records(START).is_empty()
+    });
     let before = site.counter(4, "control_received_total");
     let terminate_request = vec![0xff, 0x03, 0xc0, 0x21, 5, 1, 0, 4];
     let subscriber = caller.lac.line.calls.get_mut(&call).expect("it was placed");

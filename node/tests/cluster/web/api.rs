@@ -9,21 +9,21 @@ use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use super::{Client, Lac, ROLES, configure, ids, schema};
-use crate::fixture::Site;
+use crate::fixture::TestCluster;
 
 const MANUAL: &str = include_str!("../../../../docs/api.md");
 
 /// Sends requests with each role, and compares the answers with the description and the manual.
-struct Survey<'a> {
-    site: &'a Site,
+struct RouteChecker<'a> {
+    site: &'a TestCluster,
     description: Value,
     seen: BTreeSet<String>,
 }
 
-impl Survey<'_> {
+impl RouteChecker<'_> {
     /// Asserts that lower roles are refused. Returns a client with `role`, and the description of the route's
     /// responses.
-    fn admit(&mut self, role: &str, route: &str, path: &str, body: &Value) -> (Client, Value) {
+    fn check_access(&mut self, role: &str, route: &str, path: &str, body: &Value) -> (Client, Value) {
         let (method, template) = route.split_once(' ').unwrap();
         let operation =
             self.description["paths"][format!("/api/v1{template}")][method.to_lowercase()].clone();
@@ -31,12 +31,12 @@ impl Survey<'_> {
         assert!(MANUAL.contains(&format!("| `{route}` | {role} |")), "{route}");
         let strangers = [
             (Client::anonymous(self.site, 1), 401),
-            (Client::of(self.site, 1, "nobody"), 401),
+            (Client::with_token(self.site, 1, "nobody"), 401),
         ];
         let lesser = ROLES
             .iter()
             .take_while(|other| **other != role)
-            .map(|other| (Client::of(self.site, 1, other), 403));
+            .map(|other| (Client::with_token(self.site, 1, other), 403));
         for (client, status) in strangers.into_iter().chain(lesser) {
             let answer = client.send(method, path, &body.to_string());
             assert_eq!(answer.status, status, "{route}: {answer:?}");
@@ -47,14 +47,17 @@ impl Survey<'_> {
             );
         }
         self.seen.insert(route.to_owned());
-        (Client::of(self.site, 1, role), operation["responses"].clone())
+        (
+            Client::with_token(self.site, 1, role),
+            operation["responses"].clone(),
+        )
     }
 
     /// Sends a request, checks the response against the description, and returns its body. `rest` is appended
     /// to the route's path up to its first parameter.
     fn ask(&mut self, role: &str, route: &str, rest: &str, body: Value) -> Value {
         let (method, path) = request(route, rest);
-        let (client, responses) = self.admit(role, route, &path, &body);
+        let (client, responses) = self.check_access(role, route, &path, &body);
         let answer = client.send(method, &path, &body.to_string());
         let response = &responses[answer.status.to_string()];
         assert!(answer.status < 300 && response.is_object(), "{route}: {answer:?}");
@@ -69,7 +72,7 @@ impl Survey<'_> {
         self.ask(role, &format!("GET {path}"), rest, Value::Null)
     }
 
-    fn follow(
+    fn stream_events(
         &mut self,
         role: &str,
         route: &str,
@@ -77,8 +80,10 @@ impl Survey<'_> {
         body: Value,
     ) -> impl Iterator<Item = Value> + use<> {
         let (method, path) = request(route, rest);
-        let ((client, responses), description) =
-            (self.admit(role, route, &path, &body), self.description.clone());
+        let ((client, responses), description) = (
+            self.check_access(role, route, &path, &body),
+            self.description.clone(),
+        );
         client
             .events(method, &path, &body.to_string())
             .inspect(move |event| {
@@ -105,29 +110,29 @@ fn request<'a>(route: &'a str, rest: &str) -> (&'a str, String) {
 }
 
 #[test]
-fn every_route_refuses_lesser_roles_and_answers_as_described() {
-    let site = Site::new();
+fn every_route_enforces_its_role_and_matches_the_openapi_description() {
+    let site = TestCluster::new();
     configure(&site, &[1, 2, 3], "requests_per_second = 10000\n");
     let [_first, second, third] = site.start_three();
     let description = Client::anonymous(&site, 1).get("/api/v1/openapi.json").json();
     schema::check_references(&description, &description);
-    let mut survey = Survey {
+    let mut survey = RouteChecker {
         site: &site,
         description,
         seen: BTreeSet::from(["GET /links/{link}/{format}".to_owned()]),
     };
-    let mut events = survey.follow("read", "GET /events", "", Value::Null);
-    let mut trace = survey.follow("support", "GET /trace", "?who=257", Value::Null);
+    let mut events = survey.stream_events("read", "GET /events", "", Value::Null);
+    let mut trace = survey.stream_events("support", "GET /trace", "?who=257", Value::Null);
     let lacs = [1, 2].map(|tunnel| Lac::new(&site, 2, tunnel));
     (1..=5).for_each(|call| lacs[0].dial(call, &(256 + call).to_string()));
     lacs[1].dial(1, "513");
-    let reader = Client::of(&site, 1, "read");
+    let reader = Client::with_token(&site, 1, "read");
     let sessions = ["257", "258", "259", "260", "261", "513"].map(|user| reader.session(&site, user));
     assert!(events.any(|event| event["session_online"]["user"] == "258"));
     assert!(trace.any(|event| event["trace"]["text"].as_str().unwrap().contains("IPCP")));
 
-    of_subscribers(&mut survey, &sessions[0]);
-    of_nodes(&mut survey);
+    check_subscriber_routes(&mut survey, &sessions[0]);
+    check_node_routes(&mut survey);
     let one = json!({ "sessions": 1 });
     assert_eq!(
         survey.ask(
@@ -159,7 +164,7 @@ fn every_route_refuses_lesser_roles_and_answers_as_described() {
             .len()
             == 3
     });
-    let paced = survey.follow(
+    let paced = survey.stream_events(
         "operate",
         "POST /disconnect-lac",
         "",
@@ -187,8 +192,11 @@ fn every_route_refuses_lesser_roles_and_answers_as_described() {
     assert_eq!(reader.get("/api/v1/status?node=3").status, 503);
     second.stop(Signal::SIGKILL);
     for body in [json!({ "node": 1 }), json!({ "node": 2, "force": true })] {
-        let refused =
-            Client::of(&site, 1, "operate").send("POST", "/api/v1/cluster/promote", &body.to_string());
+        let refused = Client::with_token(&site, 1, "operate").send(
+            "POST",
+            "/api/v1/cluster/promote",
+            &body.to_string(),
+        );
         assert_eq!(refused.status, 400, "{refused:?}");
     }
     survey.ask(
@@ -197,7 +205,7 @@ fn every_route_refuses_lesser_roles_and_answers_as_described() {
         "",
         json!({ "node": 1, "force": true }),
     );
-    site.until_whole(1, &[1]);
+    site.until_all_groups_owned(1, &[1]);
     let paths = survey.description["paths"].as_object().unwrap().iter();
     let routes = paths.flat_map(|(path, methods)| {
         methods
@@ -228,7 +236,7 @@ fn every_route_refuses_lesser_roles_and_answers_as_described() {
     );
 }
 
-fn of_subscribers(survey: &mut Survey<'_>, session: &Value) {
+fn check_subscriber_routes(survey: &mut RouteChecker<'_>, session: &Value) {
     let (mut users, mut after) = (Vec::new(), String::new());
     for list in ["limit=4", "limit=2&find=lac-1"] {
         loop {
@@ -298,14 +306,15 @@ fn of_subscribers(survey: &mut Survey<'_>, session: &Value) {
         [json!([]), json!([])]
     );
     assert!(survey.ask("read", "POST /links", "", json!({ "graph": { "lac": "any" } }))["svg"].is_string());
-    let with_packets = Client::of(survey.site, 1, "support").get("/api/v1/trace?who=257&packets=ticket");
+    let with_packets =
+        Client::with_token(survey.site, 1, "support").get("/api/v1/trace?who=257&packets=ticket");
     assert!(
         with_packets.status == 403 && with_packets.text.contains("role operate"),
         "{with_packets:?}"
     );
 }
 
-fn of_nodes(survey: &mut Survey<'_>) {
+fn check_node_routes(survey: &mut RouteChecker<'_>) {
     assert_eq!(
         survey.get("read", "/account", ""),
         json!({ "name": "read", "role": "read" })
@@ -343,7 +352,7 @@ fn of_nodes(survey: &mut Survey<'_>) {
         json!(["web.requests_per_second: 10000 -> 99"])
     );
     let (operator, drain) = (
-        Client::of(survey.site, 1, "operate"),
+        Client::with_token(survey.site, 1, "operate"),
         json!({ "action": "drain", "node": 3 }),
     );
     survey.site.until("node 3 is drained", || {
@@ -360,7 +369,7 @@ fn of_nodes(survey: &mut Survey<'_>) {
         "/api/v1/shared-networks/clear",
         json!({ "network": "203.0.113.0/24" }),
     );
-    let (client, _) = survey.admit("operate", "POST /shared-networks/clear", path, &body);
+    let (client, _) = survey.check_access("operate", "POST /shared-networks/clear", path, &body);
     let unknown = client.send("POST", path, &body.to_string());
     assert!(
         unknown.status == 404 && unknown.text.contains("203.0.113.0/24"),
@@ -378,11 +387,11 @@ fn of_nodes(survey: &mut Survey<'_>) {
 }
 
 #[test]
-fn a_link_and_a_login_hold_on_every_node_until_they_end() {
-    let site = Site::new();
+fn signed_links_and_logins_work_on_every_node_until_they_end() {
+    let site = TestCluster::new();
     configure(&site, &[1, 2, 3], "");
     let [first, second, _third] = site.start_three();
-    let (lac, portal) = (Lac::new(&site, 3, 1), Client::of(&site, 1, "read"));
+    let (lac, portal) = (Lac::new(&site, 3, 1), Client::with_token(&site, 1, "read"));
     lac.dial(1, "257");
     let link = |valid_for| {
         portal.send(
@@ -436,7 +445,7 @@ fn a_link_and_a_login_hold_on_every_node_until_they_end() {
     site.until("the login has ended on the other node", || {
         at(3).get("/lacs").status == 303
     });
-    let mut events = Client::of(&site, 2, "read").events("GET", "/api/v1/events", "");
+    let mut events = Client::with_token(&site, 2, "read").events("GET", "/api/v1/events", "");
     site.edit(2, |file| {
         file.replace(
             &super::hash_token(&super::token("read")),

@@ -7,20 +7,20 @@ use holdfast_host::process::Process;
 use serde_json::{Value, json};
 
 use super::Client;
-use crate::fixture::Site;
+use crate::fixture::TestCluster;
 
 /// WebDriver's name for a reference to an element.
 const ELEMENT: &str = "element-6066-11e4-a52e-4f735466cecf";
 pub const ENTER: &str = "\u{e007}";
 
 pub struct Browser<'a> {
-    site: &'a Site,
+    site: &'a TestCluster,
     session: Client,
     _driver: Process,
 }
 
 impl<'a> Browser<'a> {
-    pub fn start(site: &'a Site) -> Self {
+    pub fn start(site: &'a TestCluster) -> Self {
         let port = unused_port().unwrap();
         let mut command = Command::new("chromedriver");
         let driver = Process::start(

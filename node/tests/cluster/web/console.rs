@@ -6,9 +6,9 @@ use nix::sys::signal::Signal;
 
 use super::browser::{Browser, ENTER};
 use super::{Client, Lac, PASSWORD, configure};
-use crate::fixture::{Site, others};
+use crate::fixture::{TestCluster, others};
 
-const HOSTILE: &str = "\"><img src=x onerror=alert(1)>&lt;";
+const XSS_USER_NAME: &str = "\"><img src=x onerror=alert(1)>&lt;";
 const DELAY_MS: u64 = 150;
 
 /// The number at the start of a text.
@@ -21,12 +21,12 @@ fn number(text: &str) -> f64 {
 
 #[test]
 #[ignore = "needs chromium and chromedriver"]
-fn a_support_call_from_the_login_to_the_disconnect_survives_the_death_of_the_owner() {
-    let site = Site::new();
+fn support_workflow_in_the_console_survives_a_failover() {
+    let site = TestCluster::new();
     configure(
         &site,
         &[1, 2, 3],
-        &format!("[[user]]\nname = '{HOSTILE}'\npassword = 'pw'\n"),
+        &format!("[[user]]\nname = '{XSS_USER_NAME}'\npassword = 'pw'\n"),
     );
     let mut nodes = site.start_three().map(Some);
     let lac = Lac::new(&site, 1, 1);
@@ -41,12 +41,12 @@ fn a_support_call_from_the_login_to_the_disconnect_survives_the_death_of_the_own
             _ => Some(Duration::ZERO),
         });
     });
-    [(1, "257"), (2, "258"), (3, HOSTILE)]
+    [(1, "257"), (2, "258"), (3, XSS_USER_NAME)]
         .into_iter()
         .for_each(|(call, user)| lac.dial(call, user));
-    let api = Client::of(&site, 1, "read");
+    let api = Client::with_token(&site, 1, "read");
     let owner = api.session(&site, "257")["owner"].as_u64().unwrap() as u8;
-    api.session(&site, HOSTILE);
+    api.session(&site, XSS_USER_NAME);
     let [serving, arrival] = others(owner)[..] else {
         unreachable!()
     };
@@ -63,7 +63,7 @@ fn a_support_call_from_the_login_to_the_disconnect_survives_the_death_of_the_own
     browser.until_shows("#lacs", "lac-1");
     browser.until_shows("footer", "UTC+05:30");
     browser.press(&format!("/onerror{ENTER}"));
-    browser.until_shows("#verdict", HOSTILE);
+    browser.until_shows("#verdict", XSS_USER_NAME);
     assert_eq!(
         browser.evaluate("document.querySelectorAll('main img').length"),
         0
@@ -123,7 +123,7 @@ fn a_support_call_from_the_login_to_the_disconnect_survives_the_death_of_the_own
 }
 
 /// Waits until the page, which refreshes automatically, shows the injected loss and delay.
-fn shows_the_injected_loss_and_delay(site: &Site, browser: &Browser<'_>) {
+fn shows_the_injected_loss_and_delay(site: &TestCluster, browser: &Browser<'_>) {
     let mut figures = Vec::new();
     site.until("twenty probes are shown", || {
         let all =

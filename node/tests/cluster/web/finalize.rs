@@ -1,12 +1,12 @@
 //! A pending finalization in the console and the metrics, and the route that ends it.
 
 use super::{Client, configure};
-use crate::fixture::Site;
+use crate::fixture::TestCluster;
 use crate::members::finalize::run_previous_release;
 
 #[test]
-fn the_console_and_the_metrics_show_a_pending_finalization_until_the_api_ends_it() {
-    let site = Site::new();
+fn console_and_metrics_show_a_pending_finalization_until_it_is_done() {
+    let site = TestCluster::new();
     let address = format!("{}:9701", site.address(1));
     configure(&site, &[1], &format!("[http]\nlisten = ['{address}']\n"));
     run_previous_release(&site);
@@ -37,7 +37,7 @@ fn the_console_and_the_metrics_show_a_pending_finalization_until_the_api_ends_it
     site.until("it is shown", || {
         is_shown() == [true; 2] && are_set() == [true; 3]
     });
-    let operator = Client::of(&site, 1, "operate");
+    let operator = Client::with_token(&site, 1, "operate");
     site.until("it is finalized", || {
         operator.send("POST", "/api/v1/cluster/finalize", "").status == 200
     });

@@ -9,16 +9,16 @@ use std::{fs, thread};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
 use super::{Client, Lac, PASSWORD, configure, ids};
-use crate::fixture::{Site, text};
+use crate::fixture::{TestCluster, text};
 
 #[test]
-fn the_console_refuses_strangers_lesser_roles_and_forged_forms() {
-    let site = Site::new();
+fn console_refuses_anonymous_users_lower_roles_and_forged_forms() {
+    let site = TestCluster::new();
     configure(&site, &[1], "");
     let (_node, stranger) = (site.start(1), Client::anonymous(&site, 1));
     let lac = Lac::new(&site, 1, 1);
     lac.dial(1, "257");
-    let session = Client::of(&site, 1, "read").session(&site, "257");
+    let session = Client::with_token(&site, 1, "read").session(&site, "257");
     let [reader, supporter] = ["read", "support"].map(|role| stranger.clone().logged_in(role));
     for page in ["/", "/search?q=nobody", "/line?who=257", "/lacs", "/lac?name=any"] {
         assert_eq!(
@@ -62,7 +62,7 @@ fn the_console_refuses_strangers_lesser_roles_and_forged_forms() {
         ("origin", "null"),
         ("sec-fetch-site", "same-site"),
     ] {
-        let forged = supporter.clone().with(header, value);
+        let forged = supporter.clone().with_header(header, value);
         assert_eq!(disconnect(&forged, csrf, name), 403);
         assert_eq!(forged.get("/api/v1/trace?who=257").status, 403);
         assert_eq!(
@@ -80,7 +80,11 @@ fn the_console_refuses_strangers_lesser_roles_and_forged_forms() {
     );
     assert!(lac.is_up(1));
     assert_eq!(
-        disconnect(&supporter.clone().with("origin", &supporter.origin), csrf, name),
+        disconnect(
+            &supporter.clone().with_header("origin", &supporter.origin),
+            csrf,
+            name
+        ),
         303
     );
     site.until("the session has ended", || !lac.is_up(1));
@@ -88,10 +92,10 @@ fn the_console_refuses_strangers_lesser_roles_and_forged_forms() {
 }
 
 #[test]
-fn bad_requests_and_floods_get_errors_and_counters_and_leave_sessions_alone() {
-    let site = Site::new();
+fn bad_requests_and_floods_are_rejected_without_affecting_sessions() {
+    let site = TestCluster::new();
     configure(&site, &[1], "");
-    let (_node, client) = (site.start(1), Client::of(&site, 1, "operate"));
+    let (_node, client) = (site.start(1), Client::with_token(&site, 1, "operate"));
     let bad = [
         ("GET", "/sessions?limit=0", "", 400, "limit"),
         ("GET", "/sessions?usr=257", "", 400, "unknown field `usr`"),
@@ -170,7 +174,7 @@ fn bad_requests_and_floods_get_errors_and_counters_and_leave_sessions_alone() {
     });
     assert!(refused > 0 && site.hits(1, "web_request_rate") > 0 && site.hits(1, "web_connections") > 0);
     assert_eq!(
-        Client::of(&site, 1, "read").get("/api/v1/account").status,
+        Client::with_token(&site, 1, "read").get("/api/v1/account").status,
         200,
         "each account has its own rate"
     );
@@ -179,8 +183,8 @@ fn bad_requests_and_floods_get_errors_and_counters_and_leave_sessions_alone() {
 }
 
 #[test]
-fn the_accounts_that_the_command_prints_work_over_tls() {
-    let site = Site::new();
+fn generated_token_and_password_accounts_work_over_tls() {
+    let site = TestCluster::new();
     let made = rcgen::generate_simple_self_signed(["lns.example".to_owned()]).unwrap();
     fs::write(site.path("web.pem"), made.cert.pem()).unwrap();
     fs::write(site.path("web.key"), made.signing_key.serialize_pem()).unwrap();
@@ -244,10 +248,10 @@ fn the_accounts_that_the_command_prints_work_over_tls() {
 }
 
 #[test]
-fn the_page_of_a_line_shows_no_other_line_and_is_logged_at_any_level() {
-    let site = Site::new();
+fn line_page_shows_only_that_line_and_is_audited_at_any_log_level() {
+    let site = TestCluster::new();
     configure(&site, &[1], "[log]\nlevel = 'error'\n");
-    let (_node, reader) = (site.start(1), Client::of(&site, 1, "read"));
+    let (_node, reader) = (site.start(1), Client::with_token(&site, 1, "read"));
     let lac = Lac::new(&site, 1, 1);
     // Their calling numbers are 0301 and 0302.
     [1, 2].into_iter().for_each(|call| lac.dial(call, "257"));

@@ -4,9 +4,9 @@ use axum::http::StatusCode;
 use axum::{Extension, Json};
 use holdfast_cluster::NodeId;
 use holdfast_management::api::{
-    Backend, ClusterOrder, ClusterStatus, Condition, Finalized, ReloadReport, StatusReport,
+    Backend, ClusterOperation, ClusterStatus, Condition, Finalized, ReloadReport, StatusReport,
 };
-use holdfast_operator::cluster::member_rpc::Question;
+use holdfast_operator::cluster::member_rpc::MemberRequest;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::routes;
@@ -68,7 +68,7 @@ async fn status(
 ) -> Result<Json<StatusReport>> {
     Ok(Json(
         web.members
-            .ask(node.map(NodeId::new), Question::Status { counters })
+            .ask(node.map(NodeId::new), MemberRequest::Status { counters })
             .await?,
     ))
 }
@@ -86,7 +86,7 @@ async fn problems(web: State) -> Result<Json<Vec<Condition>>> {
 #[utoipa::path(get, path = "/cluster", tag = "cluster", security(("token" = ["read"])),
     responses((status = 200, description = "The same as `holdfast cluster status --json`.", body = ClusterStatus)))]
 async fn cluster(web: State) -> Result<Json<ClusterStatus>> {
-    Ok(Json(web.backend().cluster(ClusterOrder::Show).await?))
+    Ok(Json(web.backend().cluster(ClusterOperation::Show).await?))
 }
 
 /// A subcommand of `holdfast cluster`.
@@ -113,11 +113,11 @@ struct ClusterChange {
     responses((status = 200, description = "The cluster after the change.", body = ClusterStatus)))]
 async fn change_cluster(web: State, Body(change): Body<ClusterChange>) -> Result<Json<ClusterStatus>> {
     let order = match (change.action, change.node.map(NodeId::new)) {
-        (ClusterAction::Drain, Some(node)) => ClusterOrder::Drain { node },
-        (ClusterAction::Undrain, Some(node)) => ClusterOrder::Undrain { node },
-        (ClusterAction::Add, Some(node)) => ClusterOrder::Add { node },
-        (ClusterAction::Remove, Some(node)) => ClusterOrder::Remove { node },
-        (ClusterAction::Rebalance, None) => ClusterOrder::Rebalance,
+        (ClusterAction::Drain, Some(node)) => ClusterOperation::Drain { node },
+        (ClusterAction::Undrain, Some(node)) => ClusterOperation::Undrain { node },
+        (ClusterAction::Add, Some(node)) => ClusterOperation::Add { node },
+        (ClusterAction::Remove, Some(node)) => ClusterOperation::Remove { node },
+        (ClusterAction::Rebalance, None) => ClusterOperation::Rebalance,
         (ClusterAction::Rebalance, Some(_)) => {
             return Err(Failure::bad_request("rebalance concerns all nodes; remove node"));
         }
@@ -132,7 +132,8 @@ async fn change_cluster(web: State, Body(change): Body<ClusterChange>) -> Result
 
 /// Finalize an upgrade
 ///
-/// This cannot be undone. It also works on a standalone node. The status is 503 unless every member is running the new release.
+/// This cannot be undone. It also works on a standalone node. The status is 503 unless every member is
+/// running the new release.
 #[utoipa::path(post, path = "/cluster/finalize", tag = "cluster", security(("token" = ["operate"])),
     responses((status = 200, description = "The same as `holdfast cluster finalize --json`.", body = Finalized)))]
 async fn finalize(web: State) -> Result<Json<Finalized>> {
@@ -155,13 +156,13 @@ struct Promotion {
 #[utoipa::path(post, path = "/cluster/promote", tag = "cluster", security(("token" = ["operate"])), request_body = Promotion,
     responses((status = 202, description = "The node is about to restart.")))]
 async fn promote(web: State, Body(Promotion { node, force }): Body<Promotion>) -> Result<StatusCode> {
-    let own = web.backend().cluster(ClusterOrder::Show).await?.node;
+    let own = web.backend().cluster(ClusterOperation::Show).await?.node;
     if own.get() != node {
         return Err(Failure::bad_request(format!(
             "this is node {own}; send the request to node {node} itself"
         )));
     }
-    web.backend().cluster(ClusterOrder::Promote { force }).await?;
+    web.backend().cluster(ClusterOperation::Promote { force }).await?;
     Ok(StatusCode::ACCEPTED)
 }
 
@@ -220,7 +221,7 @@ async fn reload(
     let operator = caller.account.name;
     Ok(Json(
         web.members
-            .ask(it.node.map(NodeId::new), Question::Reload { operator })
+            .ask(it.node.map(NodeId::new), MemberRequest::Reload { operator })
             .await?,
     ))
 }
@@ -246,7 +247,7 @@ async fn shutdown(
     Extension(caller): Extension<Caller>,
     Body(it): Body<Shutdown>,
 ) -> Result<StatusCode> {
-    let question = Question::Shutdown {
+    let question = MemberRequest::Shutdown {
         operator: caller.account.name,
         disconnect: it.disconnect,
         in_turn: it.in_turn,

@@ -3,7 +3,7 @@
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
-use holdfast_management::api::{Backend, ErrorCode, Measurement, SeriesReport, Subject};
+use holdfast_management::api::{Backend, ErrorCode, Measurement, SeriesReport, SeriesSubject};
 use holdfast_service::csv::Csv;
 use holdfast_service::human;
 use holdfast_service::why_summary::Clock;
@@ -18,7 +18,7 @@ use crate::access_control::Caller;
 use crate::error::{Body, Failure, Path, Query, Result};
 use crate::keyring::Claim;
 use crate::server::Connection;
-use crate::{Web, audit, graph, now_unix_s};
+use crate::{WebState, audit, graph, now_unix_s};
 
 const LAST_DEFAULT: &str = "25h";
 const LINK_DEFAULT: &str = "1h";
@@ -68,10 +68,10 @@ impl Claim for GraphChoice {
 }
 
 impl GraphChoice {
-    async fn fetch(&self, web: &Web) -> Result<(SeriesReport, Clock, u64)> {
+    async fn fetch(&self, web: &WebState) -> Result<(SeriesReport, Clock, u64)> {
         let subject = match (self.user.clone(), self.line.clone(), self.lac.clone()) {
-            (Some(user), line, None) => Subject::Line { user, line },
-            (None, None, Some(lac)) => Subject::Lac(lac),
+            (Some(user), line, None) => SeriesSubject::Line { user, line },
+            (None, None, Some(lac)) => SeriesSubject::Lac(lac),
             _ => {
                 return Err(Failure::bad_request(
                     "select the graph either with user and optionally line, or with lac",
@@ -85,7 +85,7 @@ impl GraphChoice {
         Ok((report, Clock { now_unix_s, offset }, seconds))
     }
 
-    async fn render(&self, web: &Web, format: Format) -> Result<Response> {
+    async fn render(&self, web: &WebState, format: Format) -> Result<Response> {
         let (report, clock, seconds) = self.fetch(web).await?;
         Ok(match format {
             Format::Json => Json(report).into_response(),

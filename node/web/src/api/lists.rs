@@ -47,8 +47,8 @@ impl<T> From<Page<T>> for ListPage<T> {
 struct SessionsQuery {
     /// Only the sessions of this user.
     user: Option<String>,
-    /// Only the sessions that match this search text: a user name or part of it, a calling number, a circuit ID, a remote
-    /// ID, an address, a network or a LAC.
+    /// Only the sessions that match this search text: a user name or part of it, a calling number, a circuit
+    /// ID, a remote ID, an address, a network or a LAC.
     find: Option<String>,
     /// Only the top sessions by this value, as a single page.
     sort: Option<Order>,

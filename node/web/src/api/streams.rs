@@ -12,8 +12,8 @@ use axum::response::{IntoResponse, Response};
 use holdfast_config::Role;
 use holdfast_management::api::{ApiError, Backend, Condition, ErrorCode, PastCall, SessionInfo, TraceLine};
 use holdfast_operator::queries::web_queries::CallChange;
-use holdfast_service::Local;
-use holdfast_service::disconnect::{Progress, Rate, Selection};
+use holdfast_service::LocalNode;
+use holdfast_service::disconnect::{DisconnectRate, LacSelection, Progress};
 use holdfast_telemetry::metrics::Counter;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -23,14 +23,14 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::routes;
 
 use super::{Routes, State};
-use crate::Web;
+use crate::WebState;
 use crate::access_control::{self, Caller};
 use crate::error::{Body, Failure, Query, Result};
 use crate::monitor::Problems;
 use crate::server::Connection;
 
 /// The maximum number of events that are queued for one client.
-const WAITING_MAX: usize = 64;
+const QUEUED_EVENTS_MAX: usize = 64;
 /// How often an idle stream sends a keepalive, and how often the account is checked again.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const TRACE_DEFAULT_S: u64 = 300;
@@ -71,8 +71,8 @@ enum StreamEvent {
 }
 
 /// Permission to run one event stream. The stream ends if the account loses its role.
-struct Stream {
-    web: Arc<Web>,
+struct StreamPermit {
+    web: Arc<WebState>,
     caller: Caller,
     headers: HeaderMap,
     connection: Connection,
@@ -80,12 +80,12 @@ struct Stream {
 }
 
 #[derive(Clone)]
-struct Events(mpsc::Sender<std::result::Result<Event, Infallible>>);
+struct EventSender(mpsc::Sender<std::result::Result<Event, Infallible>>);
 
-impl FromRequestParts<Arc<Web>> for Stream {
+impl FromRequestParts<Arc<WebState>> for StreamPermit {
     type Rejection = Failure;
 
-    async fn from_request_parts(parts: &mut axum::http::request::Parts, web: &Arc<Web>) -> Result<Self> {
+    async fn from_request_parts(parts: &mut axum::http::request::Parts, web: &Arc<WebState>) -> Result<Self> {
         Ok(Self {
             web: web.clone(),
             caller: parts
@@ -100,17 +100,17 @@ impl FromRequestParts<Arc<Web>> for Stream {
     }
 }
 
-impl Stream {
+impl StreamPermit {
     /// Runs `work` until it ends, the client disconnects, or the account loses its role.
-    fn run<F: Future<Output = ()> + Send + 'static>(self, work: impl FnOnce(Events) -> F) -> Response {
-        let (sender, receiver) = mpsc::channel(WAITING_MAX);
-        let (events, work) = (Events(sender.clone()), work(Events(sender)));
+    fn run<F: Future<Output = ()> + Send + 'static>(self, work: impl FnOnce(EventSender) -> F) -> Response {
+        let (sender, receiver) = mpsc::channel(QUEUED_EVENTS_MAX);
+        let (events, work) = (EventSender(sender.clone()), work(EventSender(sender)));
         tokio::spawn(async move {
             let watched = async {
                 tokio::select! {
                     () = work => {}
                     () = events.0.closed() => {}
-                    error = self.revoked() => events.offer(StreamEvent::Failed(error)),
+                    error = self.wait_until_revoked() => events.try_send(StreamEvent::Failed(error)),
                 }
             };
             self.connection.slot.protecting(watched).await;
@@ -122,7 +122,7 @@ impl Stream {
         ([("x-accel-buffering", "no")], stream).into_response()
     }
 
-    async fn revoked(&self) -> ApiError {
+    async fn wait_until_revoked(&self) -> ApiError {
         let is_same = |now: Caller| now.account.role >= self.caller.account.role;
         while self.web.authenticate(&self.headers).is_ok_and(is_same) {
             tokio::time::sleep(CHECK_INTERVAL).await;
@@ -134,14 +134,14 @@ impl Stream {
     }
 }
 
-impl Events {
+impl EventSender {
     async fn send(&self, event: StreamEvent) {
         // Ignore the error: if the client has disconnected, the stream's task cancels the work.
         let _ = self.0.send(Ok(encoded(&event))).await;
     }
 
     /// Queues the event, or drops it if the client's queue is full.
-    fn offer(&self, event: StreamEvent) {
+    fn try_send(&self, event: StreamEvent) {
         let _ = self.0.try_send(Ok(encoded(&event)));
     }
 
@@ -170,11 +170,11 @@ fn encoded(event: &StreamEvent) -> Event {
 
 /// Follow the logins, ended calls and problems of the whole cluster
 ///
-/// The events are `session_online`, `call_ended`, `problem_raised`, `problem_cleared` and `missed`. Events from before the
-/// request are not repeated, but the stream begins with the current problems.
+/// The events are `session_online`, `call_ended`, `problem_raised`, `problem_cleared` and `missed`. Events
+/// from before the request are not repeated, but the stream begins with the current problems.
 #[utoipa::path(get, path = "/events", tag = "subscribers", security(("token" = ["read"])),
     responses((status = 200, description = "Server-sent events.", body = StreamEvent, content_type = "text/event-stream")))]
-async fn events(web: State, stream: Stream) -> Response {
+async fn events(web: State, stream: StreamPermit) -> Response {
     let (mut calls, mut problems) = (web.members.follow_calls(), web.monitor.problems.subscribe());
     problems.mark_changed();
     stream.run(|events| async move {
@@ -209,8 +209,8 @@ struct TraceQuery {
     /// How long the trace runs.
     #[param(minimum = 1, maximum = 3600, default = 300)]
     seconds: Option<u64>,
-    /// The reason for also tracing the subscriber's own packets, for the audit log. This requires the role `operate` and
-    /// `[history] trace_packets`.
+    /// The reason for also tracing the subscriber's own packets, for the audit log. This requires the role
+    /// `operate` and `[history] trace_packets`.
     packets: Option<String>,
 }
 
@@ -223,7 +223,7 @@ async fn trace(
     web: State,
     Extension(caller): Extension<Caller>,
     Query(query): Query<TraceQuery>,
-    stream: Stream,
+    stream: StreamPermit,
 ) -> Result<Response> {
     if let Some(reason) = &query.packets {
         web.require(&caller, Role::Operate, "a trace with packets")?;
@@ -261,20 +261,25 @@ struct LacDisconnect {
 
 /// Disconnect the sessions of a LAC one by one, and then close its tunnels
 ///
-/// The events are `progress`, and finally `done` or `failed`. Closing the connection stops the work, and leaves the tunnels open.
+/// The events are `progress`, and finally `done` or `failed`. Closing the connection stops the work, and
+/// leaves the tunnels open.
 #[utoipa::path(post, path = "/disconnect-lac", tag = "network", security(("token" = ["operate"])), request_body = LacDisconnect,
     responses((status = 200, description = "Server-sent events.", body = StreamEvent, content_type = "text/event-stream")))]
-async fn disconnect_lac(web: State, stream: Stream, Body(request): Body<LacDisconnect>) -> Result<Response> {
-    let rate: Rate = request
+async fn disconnect_lac(
+    web: State,
+    stream: StreamPermit,
+    Body(request): Body<LacDisconnect>,
+) -> Result<Response> {
+    let rate: DisconnectRate = request
         .rate
         .as_deref()
         .unwrap_or(RATE_DEFAULT)
         .parse()
         .map_err(Failure::bad_request)?;
-    let mut node = Local(web.backend().clone());
-    let selection = Selection::of_lac(&mut node, &request.lac).await?;
+    let mut node = LocalNode(web.backend().clone());
+    let selection = LacSelection::of_lac(&mut node, &request.lac).await?;
     Ok(stream.run(|events| async move {
-        let report = |progress| events.offer(StreamEvent::Progress(progress));
+        let report = |progress| events.try_send(StreamEvent::Progress(progress));
         report(Progress {
             left: selection.sessions.len() as u64,
             ..Progress::default()

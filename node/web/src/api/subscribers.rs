@@ -7,7 +7,7 @@ use holdfast_management::api::{
     ApiError, Backend, ErrorCode, HolderReport, PastCall, Reply, SeriesReport, SessionInfo, Target,
 };
 use holdfast_service::why_summary::{Clock, Explanation};
-use holdfast_service::{Local, disconnect};
+use holdfast_service::{LocalNode, disconnect};
 use serde::{Deserialize, Serialize};
 use time::UtcOffset;
 use utoipa::{IntoParams, ToSchema};
@@ -38,7 +38,8 @@ pub fn utc_offset(minutes: Option<i16>) -> Result<UtcOffset> {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 struct WhyQuery {
-    /// A user name or part of it, a calling number, a circuit ID, a remote ID, a current or past address, a LAC or a site.
+    /// A user name or part of it, a calling number, a circuit ID, a remote ID, a current or past address, a
+    /// LAC or a site.
     who: String,
     /// The time zone of the times in the verdict, in minutes east of UTC.
     #[param(minimum = -840, maximum = 840, default = 0)]
@@ -145,7 +146,7 @@ impl User {
 #[utoipa::path(post, path = "/disconnect-user", tag = "subscribers", security(("token" = ["support"])), request_body = User,
     responses((status = 200, description = "The sessions have ended. There may have been none.", body = Disconnected)))]
 async fn disconnect_user(web: State, Body(user): Body<User>) -> Result<Json<Disconnected>> {
-    let sessions = disconnect::user(&mut Local(web.backend().clone()), user.name()?).await?;
+    let sessions = disconnect::user(&mut LocalNode(web.backend().clone()), user.name()?).await?;
     Ok(Json(Disconnected { sessions }))
 }
 

@@ -2,16 +2,16 @@
 
 use std::cmp::Reverse;
 
-use holdfast_management::api::{Backend, LacInfo, Subject, WorstLine};
+use holdfast_management::api::{Backend, LacInfo, SeriesSubject, WorstLine};
 use holdfast_service::human;
 use holdfast_telemetry::names;
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use super::layout::{Frame, Page};
+use super::layout::{Page, PageLayout};
 use super::widgets::Column::{MoreNumber, MoreText, Number, Text};
-use super::widgets::{GraphCard, Period, card, figure, link, loss, table, text};
-use super::{State, first_of, line_url, url};
+use super::widgets::{GraphCard, Period, card, link, loss, table, text, value_or_dash};
+use super::{State, first_non_empty, line_url, url};
 use crate::error::{Query, Result};
 
 const LACS_PER_PAGE: usize = 100;
@@ -29,7 +29,11 @@ pub struct LacQuery {
     last: Option<String>,
 }
 
-pub async fn list(web: State, frame: Frame, Query(ListQuery { skip }): Query<ListQuery>) -> Result<Page> {
+pub async fn list(
+    web: State,
+    frame: PageLayout,
+    Query(ListQuery { skip }): Query<ListQuery>,
+) -> Result<Page> {
     let mut lacs = web.backend().lacs().await?;
     sort(&mut lacs);
     let first = skip.min(lacs.len());
@@ -50,9 +54,15 @@ pub async fn list(web: State, frame: Frame, Query(ListQuery { skip }): Query<Lis
     Ok(frame.within("/lacs").page("LACs", content))
 }
 
-pub async fn page(web: State, frame: Frame, Query(LacQuery { name, last }): Query<LacQuery>) -> Result<Page> {
+pub async fn page(
+    web: State,
+    frame: PageLayout,
+    Query(LacQuery { name, last }): Query<LacQuery>,
+) -> Result<Page> {
     let period = Period::parse(last)?;
-    let series = web.backend().series(Subject::Lac(name.clone()), period.seconds);
+    let series = web
+        .backend()
+        .series(SeriesSubject::Lac(name.clone()), period.seconds);
     let (report, worst) = tokio::try_join!(series, web.members.worst_lines(&name))?;
     let graph = GraphCard {
         report: &report,
@@ -116,16 +126,16 @@ pub fn table_of(lacs: &[LacInfo]) -> Markup {
         [
             link(
                 &url_of(&lac.host_name, &lac.address),
-                first_of(&[&lac.host_name, &lac.address]),
+                first_non_empty(&[&lac.host_name, &lac.address]),
             ),
             text(&lac.address),
             link(&url("/lac", &[("name", &lac.profile)]), &lac.profile),
-            figure(Some(lac.sessions), human::number),
+            value_or_dash(Some(lac.sessions), human::number),
             loss(lac.loss_percent),
-            figure(lac.lossy_lines, human::number),
-            figure(lac.latency_mean_us, human::latency),
-            figure(lac.down_bits_per_second, human::throughput),
-            figure(lac.up_bits_per_second, human::throughput),
+            value_or_dash(lac.lossy_lines, human::number),
+            value_or_dash(lac.latency_mean_us, human::latency),
+            value_or_dash(lac.down_bits_per_second, human::throughput),
+            value_or_dash(lac.up_bits_per_second, human::throughput),
         ]
     };
     html! { @if lacs.is_empty() { p.empty { "No LAC is connected." } } @else { (table(columns, lacs.iter().map(row))) } }
@@ -144,12 +154,15 @@ fn worst_lines(lines: &[WorstLine]) -> Markup {
                    user, line, recent, ..
                }: &WorstLine| {
         [
-            link(&line_url([user, ""], [line, "", ""]), first_of(&[user, line])),
+            link(
+                &line_url([user, ""], [line, "", ""]),
+                first_non_empty(&[user, line]),
+            ),
             text(line),
             loss(recent.loss_percent()),
-            figure(recent.latency_mean_us, human::latency),
-            figure(recent.latency_max_us, human::latency),
-            figure(Some(recent.rates()[0]), human::throughput),
+            value_or_dash(recent.latency_mean_us, human::latency),
+            value_or_dash(recent.latency_max_us, human::latency),
+            value_or_dash(Some(recent.rates()[0]), human::throughput),
         ]
     };
     html! {

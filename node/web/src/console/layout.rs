@@ -17,7 +17,7 @@ use time::UtcOffset;
 use super::ASSETS;
 use super::widgets::sentence;
 use crate::access_control::{self, CSRF_FIELD, Caller};
-use crate::{Web, credentials, now_unix_s};
+use crate::{WebState, credentials, now_unix_s};
 
 /// The cookie in which the console's script stores the browser's time zone, in minutes east of UTC.
 const ZONE_COOKIE: &str = "holdfast_utc_offset";
@@ -29,7 +29,7 @@ pub type Page = Html<String>;
 
 /// The context for rendering a page: the operator's account and time zone, and the navigation state.
 #[derive(Debug)]
-pub struct Frame {
+pub struct PageLayout {
     pub clock: Clock,
     caller: Option<Caller>,
     node: String,
@@ -39,16 +39,16 @@ pub struct Frame {
     searched: String,
 }
 
-impl FromRequestParts<Arc<Web>> for Frame {
+impl FromRequestParts<Arc<WebState>> for PageLayout {
     type Rejection = Infallible;
 
-    async fn from_request_parts(parts: &mut Parts, web: &Arc<Web>) -> Result<Self, Infallible> {
+    async fn from_request_parts(parts: &mut Parts, web: &Arc<WebState>) -> Result<Self, Infallible> {
         Ok(Self::new(web, &parts.headers, parts.extensions.get().cloned()))
     }
 }
 
-impl Frame {
-    pub fn new(web: &Web, headers: &HeaderMap, caller: Option<Caller>) -> Self {
+impl PageLayout {
+    pub fn new(web: &WebState, headers: &HeaderMap, caller: Option<Caller>) -> Self {
         let minutes = access_control::cookie(headers, ZONE_COOKIE).and_then(|text| text.parse::<i16>().ok());
         let offset = minutes.and_then(|minutes| UtcOffset::from_whole_seconds(i32::from(minutes) * 60).ok());
         let node = &web.config().node;

@@ -3,7 +3,7 @@
 use axum::response::Redirect;
 use holdfast_config::Role;
 use holdfast_management::api::{
-    Backend, ErrorCode, PastCall, SeriesReport, SessionInfo, Subject, Target, WhyReport,
+    Backend, ErrorCode, PastCall, SeriesReport, SeriesSubject, SessionInfo, Target, WhyReport,
 };
 use holdfast_service::why_summary::{Clock, Explanation, is_online};
 use holdfast_service::{human, session_details};
@@ -11,11 +11,11 @@ use holdfast_telemetry::names::printable;
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use super::layout::{Frame, Page};
+use super::layout::{Page, PageLayout};
 use super::widgets::Column::{MoreNumber, MoreText, Number, Text};
-use super::widgets::{GraphCard, Period, Tone, card, figure, link, sentence, table, text};
-use super::{State, first_of, lacs, line_url, login, search, url};
-use crate::Web;
+use super::widgets::{GraphCard, Period, StatusColour, card, link, sentence, table, text, value_or_dash};
+use super::{State, first_non_empty, lacs, line_url, login, search, url};
+use crate::WebState;
 use crate::error::{Failure, Form, Query, Result};
 use crate::graph::Mark;
 
@@ -30,7 +30,7 @@ pub struct LineQuery {
 }
 
 #[derive(Deserialize)]
-pub struct Disconnect {
+pub struct DisconnectForm {
     session: Target,
     /// Guards against a stale page, because another subscriber may have the session's IDs by now.
     acct_session_id: String,
@@ -41,7 +41,7 @@ pub struct Disconnect {
 
 pub async fn page(
     web: State,
-    frame: Frame,
+    frame: PageLayout,
     Query(LineQuery { who, line, last }): Query<LineQuery>,
 ) -> Result<Page> {
     let (period, clock, is_pinned) = (Period::parse(last)?, frame.clock, !line.is_empty());
@@ -68,14 +68,14 @@ pub async fn page(
         in_api: &[("user", user), ("line", if is_of_one_id { id } else { "" })],
     };
     // Prefer the user name as the title, because the search text may be only a number or an address.
-    let title = first_of(&[report.site.as_ref().map_or("", |site| &site.name), user, &who]);
+    let title = first_non_empty(&[report.site.as_ref().map_or("", |site| &site.name), user, &who]);
     let content = html! {
         div.heading #title data-live {
             h1 { (text(title)) @if !id.is_empty() && id != title { " " small { (text(id)) } } }
             @if is_pinned { a href=(url("/line", &[("who", &who)])) { "All lines of this user" } }
             @if report.subscribers.is_empty() { a href=(url("/search", &[("q", &who)])) { "Search for similar names" } }
         }
-        (verdict(&explained))
+        (summary_card(&explained))
         (graph.draw(clock))
         div #sessions data-live { @for session in &report.sessions { (session_card(session, report, &frame, &own_url)) } }
         @if frame.has_role(Role::Support) { (trace(if is_pinned { &line } else { &who })) }
@@ -84,7 +84,7 @@ pub async fn page(
     Ok(frame.page(title, content))
 }
 
-pub async fn disconnect(web: State, Form(form): Form<Disconnect>) -> Result<Redirect> {
+pub async fn disconnect(web: State, Form(form): Form<DisconnectForm>) -> Result<Redirect> {
     let session = web.backend().session(form.session).await.ok();
     if session.is_none_or(|it| it.acct_session_id != form.acct_session_id) {
         return Err(Failure::new(
@@ -93,20 +93,20 @@ pub async fn disconnect(web: State, Form(form): Form<Disconnect>) -> Result<Redi
         ));
     }
     web.backend().disconnect(form.session).await?;
-    Ok(Redirect::to(login::local(&form.next)))
+    Ok(Redirect::to(login::safe_redirect_target(&form.next)))
 }
 
 /// Returns a user's measurements, and whether they are limited to the line `id`. By default all line IDs are
 /// merged, because some LACs change the ID at each redial.
 async fn series(
-    web: &Web,
+    web: &WebState,
     (user, id): (&str, &str),
     wants_one_id: bool,
     period: &Period,
 ) -> Result<(SeriesReport, bool)> {
     let of = |line| {
         web.backend().series(
-            Subject::Line {
+            SeriesSubject::Line {
                 user: user.to_owned(),
                 line,
             },
@@ -143,20 +143,20 @@ fn measured_line(report: &WhyReport) -> (&str, &str) {
             [&it.site, &it.circuit_id, &it.remote_id, &it.calling_number],
         )
     });
-    current
-        .or(past)
-        .map_or(("", ""), |(user, ids)| (user, first_of(&ids.map(String::as_str))))
+    current.or(past).map_or(("", ""), |(user, ids)| {
+        (user, first_non_empty(&ids.map(String::as_str)))
+    })
 }
 
-fn verdict(Explanation { story, report }: &Explanation) -> Markup {
+fn summary_card(Explanation { story, report }: &Explanation) -> Markup {
     let is_up = report.sessions.iter().any(is_online)
         || report.site.as_ref().is_some_and(|site| site.state == "called");
     let (tone, state) = match () {
-        () if is_up && story.has_fault => (Tone::Doubtful, "Online, with a fault"),
-        () if is_up => (Tone::Good, "Online"),
-        () if !report.sessions.is_empty() => (Tone::Doubtful, "Connecting"),
-        () if report.past.is_empty() && !story.has_fault => (Tone::Plain, "No calls"),
-        () => (Tone::Bad, "Offline"),
+        () if is_up && story.has_fault => (StatusColour::Doubtful, "Online, with a fault"),
+        () if is_up => (StatusColour::Good, "Online"),
+        () if !report.sessions.is_empty() => (StatusColour::Doubtful, "Connecting"),
+        () if report.past.is_empty() && !story.has_fault => (StatusColour::Plain, "No calls"),
+        () => (StatusColour::Bad, "Offline"),
     };
     html! {
         section.card.verdict.(tone.class()) #verdict data-live aria-labelledby="verdict-heading" {
@@ -189,7 +189,7 @@ fn marks(report: &WhyReport, clock: Clock) -> Vec<Mark> {
     current.chain(past.flatten()).collect()
 }
 
-fn session_card(session: &SessionInfo, report: &WhyReport, frame: &Frame, page: &str) -> Markup {
+fn session_card(session: &SessionInfo, report: &WhyReport, frame: &PageLayout, page: &str) -> Markup {
     let ids = format!("{}/{}", session.tunnel_id, session.session_id);
     let lines = session_details::lines(session);
     // A line without a label continues the one before it.
@@ -220,12 +220,12 @@ fn session_card(session: &SessionInfo, report: &WhyReport, frame: &Frame, page: 
     }
 }
 
-fn disconnect_form(session: &SessionInfo, ids: &str, frame: &Frame, page: &str) -> Markup {
+fn disconnect_form(session: &SessionInfo, ids: &str, frame: &PageLayout, page: &str) -> Markup {
     html! {
         details.confirm {
             summary { "Disconnect…" }
             form method="post" action="/disconnect" {
-                p { "End this session of " strong { (text(first_of(&[&session.site, &session.user, &session.calling_number]))) } " now? The CPE normally redials automatically." }
+                p { "End this session of " strong { (text(first_non_empty(&[&session.site, &session.user, &session.calling_number]))) } " now? The CPE normally redials automatically." }
                 input type="hidden" name="next" value=(page);
                 input type="hidden" name="session" value=(ids);
                 input type="hidden" name="acct_session_id" value=(session.acct_session_id);
@@ -265,10 +265,10 @@ fn past_calls(report: &WhyReport, clock: Clock) -> Markup {
     };
     let row = |calls: &[PastCall]| {
         let call = &calls[0];
-        let bytes = |bytes| figure(call.online_seconds.map(|_| bytes), human::octets);
+        let bytes = |bytes| value_or_dash(call.online_seconds.map(|_| bytes), human::octets);
         [
             html! { span.nowrap { (clock.at(call.over_unix_s)) } },
-            figure(call.online_seconds, human::duration),
+            value_or_dash(call.online_seconds, human::duration),
             html! { (sentence(&call.cause)) @if calls.len() > 1 { " " span.quiet { (calls.len()) " times in a row." } } },
             text(
                 call.address
@@ -276,7 +276,7 @@ fn past_calls(report: &WhyReport, clock: Clock) -> Markup {
                     .or(call.link_prefix.as_ref())
                     .map_or("", String::as_str),
             ),
-            text(first_of(&[&call.lac, &call.lac_address])),
+            text(first_non_empty(&[&call.lac, &call.lac_address])),
             bytes(call.tx_octets),
             bytes(call.rx_octets),
         ]

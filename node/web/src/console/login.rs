@@ -7,31 +7,31 @@ use maud::html;
 use serde::Deserialize;
 
 use super::State;
-use super::layout::{Frame, Page};
+use super::layout::{Page, PageLayout};
 use super::widgets::sentence;
 use crate::access_control::{Caller, LOGIN_COOKIE, Login};
 use crate::error::{Form, Query};
 use crate::server::Connection;
-use crate::{Web, now_unix_s};
+use crate::{WebState, now_unix_s};
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub struct Fields {
+pub struct LoginForm {
     name: String,
     password: String,
     /// The page to open after the login.
     next: String,
 }
 
-pub async fn page(frame: Frame, Query(Fields { next, .. }): Query<Fields>) -> Page {
+pub async fn page(frame: PageLayout, Query(LoginForm { next, .. }): Query<LoginForm>) -> Page {
     form(&frame, "", &next, None)
 }
 
 pub async fn log_in(
     web: State,
-    frame: Frame,
+    frame: PageLayout,
     Extension(connection): Extension<Connection>,
-    Form(fields): Form<Fields>,
+    Form(fields): Form<LoginForm>,
 ) -> Response {
     let account = match web
         .check_password(connection.client, fields.name.trim(), fields.password)
@@ -58,7 +58,7 @@ pub async fn log_in(
     let signed = web.keyring.sign(&account, now_unix_s() + seconds, &login);
     (
         [(SET_COOKIE, cookie(&web, &signed, seconds))],
-        Redirect::to(local(&fields.next)),
+        Redirect::to(safe_redirect_target(&fields.next)),
     )
         .into_response()
 }
@@ -72,7 +72,7 @@ pub async fn log_out(web: State, Extension(caller): Extension<Caller>) -> Respon
 
 /// Builds the Set-Cookie value. With `SameSite=Lax`, a link from a ticket system opens its page without a new
 /// login.
-fn cookie(web: &Web, value: &str, seconds: u64) -> String {
+fn cookie(web: &WebState, value: &str, seconds: u64) -> String {
     let is_tls = web.config().web.as_ref().is_some_and(|web| web.tls.is_some());
     let secure = if is_tls { "; Secure" } else { "" };
     format!("{LOGIN_COOKIE}={value}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Lax{secure}")
@@ -80,7 +80,7 @@ fn cookie(web: &Web, value: &str, seconds: u64) -> String {
 
 /// Returns `next` if it is a local path, and `/` otherwise, to prevent an open redirect. Browsers read a
 /// backslash as a slash and skip tabs, so both are rejected.
-pub fn local(next: &str) -> &str {
+pub fn safe_redirect_target(next: &str) -> &str {
     let is_plain = next.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
     if is_plain && next.starts_with('/') && !next.starts_with("//") {
         next
@@ -89,7 +89,7 @@ pub fn local(next: &str) -> &str {
     }
 }
 
-fn form(frame: &Frame, name: &str, next: &str, error: Option<&str>) -> Page {
+fn form(frame: &PageLayout, name: &str, next: &str, error: Option<&str>) -> Page {
     let content = html! {
         form.card.login method="post" action="/login" {
             h1 { "Log in" }
@@ -98,7 +98,7 @@ fn form(frame: &Frame, name: &str, next: &str, error: Option<&str>) -> Page {
             input #name name="name" value=(name) required autocomplete="username" autocapitalize="none" spellcheck="false" autofocus[name.is_empty()];
             label for="password" { "Password" }
             input #password type="password" name="password" required autocomplete="current-password" autofocus[!name.is_empty()];
-            input type="hidden" name="next" value=(local(next));
+            input type="hidden" name="next" value=(safe_redirect_target(next));
             button.primary { "Log in" }
         }
     };
@@ -110,8 +110,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_login_leads_only_to_a_page_of_the_console() {
-        assert_eq!(local("/line?who=a%2Fb"), "/line?who=a%2Fb");
+    fn login_redirects_only_to_local_paths() {
+        assert_eq!(safe_redirect_target("/line?who=a%2Fb"), "/line?who=a%2Fb");
         for other in [
             "",
             "//example.org",
@@ -120,7 +120,7 @@ mod tests {
             "https://example.org",
             "/a\r\nb: c",
         ] {
-            assert_eq!(local(other), "/", "{other}");
+            assert_eq!(safe_redirect_target(other), "/", "{other}");
         }
     }
 }

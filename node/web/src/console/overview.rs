@@ -1,16 +1,16 @@
 //! The console's overview page: current problems, and the state of nodes, LACs, pools and RADIUS servers.
 
 use holdfast_management::api::{
-    Backend, ClusterOrder, ClusterStatus, Condition, ConditionCode, LacInfo, NodeStatus, StateCount,
+    Backend, ClusterOperation, ClusterStatus, Condition, ConditionCode, LacInfo, NodeStatus, StateCount,
     StatusReport,
 };
 use holdfast_service::why_summary::Clock;
 use holdfast_service::{aggregates, finalization, human};
 use maud::{Markup, html};
 
-use super::layout::{Frame, Page};
+use super::layout::{Page, PageLayout};
 use super::widgets::Column::{MoreNumber, MoreText, Number, Text};
-use super::widgets::{Tone, card, figure, figures, sentence, table, text};
+use super::widgets::{StatusColour, card, sentence, stat_tiles, table, text, value_or_dash};
 use super::{State, lacs, url};
 use crate::error::Result;
 use crate::{graph, monitor};
@@ -19,12 +19,12 @@ const LACS_SHOWN: usize = 8;
 /// Problems beyond this number are collapsed.
 const PROBLEMS_SHOWN: usize = 8;
 
-pub async fn page(web: State, frame: Frame) -> Result<Page> {
+pub async fn page(web: State, frame: PageLayout) -> Result<Page> {
     let backend = web.backend();
     let (status, mut lacs) = tokio::try_join!(backend.status(false), backend.lacs())?;
     let problems = web.members.problems(&lacs).await?;
     let cluster = match web.config().cluster {
-        Some(_) => Some(backend.cluster(ClusterOrder::Show).await?),
+        Some(_) => Some(backend.cluster(ClusterOperation::Show).await?),
         None => None,
     };
     let mut counts = web.monitor.session_counts();
@@ -41,7 +41,7 @@ pub async fn page(web: State, frame: Frame) -> Result<Page> {
         }
         section.card #totals data-live aria-label="Totals" {
             (totals(&status, cluster.as_ref(), &lacs))
-            (graph::sessions(&counts, frame.clock, monitor::KEPT_S))
+            (graph::sessions(&counts, frame.clock, monitor::RETENTION_S))
         }
         @if let Some(cluster) = &cluster { (card("nodes", "Nodes", nodes(cluster))) }
         @if !status.shared_networks.is_empty() {
@@ -75,7 +75,11 @@ fn problem_list(problems: &[Condition], clock: Clock) -> Markup {
     }
     let (first, rest) = groups.split_at(groups.len().min(PROBLEMS_SHOWN));
     let list = |groups: &[Vec<&Condition>]| html! { ul.problems { @for group in groups { (problem(group, clock)) } } };
-    let tone = if groups.is_empty() { Tone::Good } else { Tone::Bad };
+    let tone = if groups.is_empty() {
+        StatusColour::Good
+    } else {
+        StatusColour::Bad
+    };
     html! {
         section.card.verdict.(tone.class()) #problems data-live aria-labelledby="problems-heading" {
             h2 #problems-heading data-announce {
@@ -151,7 +155,7 @@ fn totals(status: &StatusReport, cluster: Option<&ClusterStatus>, lacs: &[LacInf
             (format!("{alive} of {}", cluster.nodes.len()), quorum)
         }
     };
-    figures([
+    stat_tiles([
         (
             "Sessions online",
             human::number(online),
@@ -188,10 +192,10 @@ fn nodes(cluster: &ClusterStatus) -> Markup {
     ];
     let row = |node: &NodeStatus| {
         let state = match (node.state.as_str(), node.health.as_str()) {
-            ("alive", "well" | "unsteady" | "") => Tone::Good.badge("up"),
-            ("alive", health) => Tone::Doubtful.badge(health),
-            ("frozen", _) => Tone::Bad.badge("frozen"),
-            _ => Tone::Bad.badge("down"),
+            ("alive", "well" | "unsteady" | "") => StatusColour::Good.badge("up"),
+            ("alive", health) => StatusColour::Doubtful.badge(health),
+            ("frozen", _) => StatusColour::Bad.badge("frozen"),
+            _ => StatusColour::Bad.badge("down"),
         };
         let role = match node.membership.as_str() {
             _ if node.leader => "leader",
@@ -200,8 +204,8 @@ fn nodes(cluster: &ClusterStatus) -> Markup {
             "none" => "not a member",
             other => other,
         };
-        let [groups, tunnels, sessions] =
-            [node.groups.into(), node.tunnels, node.sessions].map(|count| figure(Some(count), human::number));
+        let [groups, tunnels, sessions] = [node.groups.into(), node.tunnels, node.sessions]
+            .map(|count| value_or_dash(Some(count), human::number));
         [
             text(&node.id.to_string()),
             state,
@@ -274,17 +278,17 @@ fn pools(status: &StatusReport) -> Markup {
 fn radius(status: &StatusReport) -> Markup {
     let rows = status.radius.iter().map(|server| {
         let tone = match server.state.as_str() {
-            "alive" => Tone::Good,
-            "dead" => Tone::Bad,
-            _ => Tone::Doubtful,
+            "alive" => StatusColour::Good,
+            "dead" => StatusColour::Bad,
+            _ => StatusColour::Doubtful,
         };
         let wait = Some(server.last_wait_us).filter(|wait| *wait > 0);
         [
             text(&server.address),
             text(&server.purpose),
             tone.badge(&server.state),
-            figure(wait, human::latency),
-            figure(Some(server.timeouts), human::number),
+            value_or_dash(wait, human::latency),
+            value_or_dash(Some(server.timeouts), human::number),
         ]
     });
     html! {

@@ -9,10 +9,10 @@ use holdfast_telemetry::names::printable;
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use super::layout::Frame;
+use super::layout::PageLayout;
 use super::widgets::Column::{MoreText, Text};
-use super::widgets::{Tone, link, sentence, table, text};
-use super::{State, first_of, lacs, line_url, url, user_url};
+use super::widgets::{StatusColour, link, sentence, table, text};
+use super::{State, first_non_empty, lacs, line_url, url, user_url};
 use crate::error::{Query, Result};
 
 const LACS_SHOWN: usize = 20;
@@ -25,7 +25,7 @@ pub struct SearchQuery {
 
 pub async fn page(
     web: State,
-    frame: Frame,
+    frame: PageLayout,
     Query(SearchQuery { q }): Query<SearchQuery>,
 ) -> Result<Response> {
     // Surrounding spaces usually come from pasting. `why` still finds a name that really has them.
@@ -78,14 +78,14 @@ pub async fn page(
 pub fn subscribers(report: &WhyReport, searched: &str, clock: Clock) -> Markup {
     let row = |it: &Subscriber| {
         let tone = match it.state.as_str() {
-            "online" => Tone::Good,
-            "connecting" => Tone::Doubtful,
-            _ => Tone::Bad,
+            "online" => StatusColour::Good,
+            "connecting" => StatusColour::Doubtful,
+            _ => StatusColour::Bad,
         };
         let last = it
             .over_unix_s
             .map(|over| format!("{}: {}", clock.at(over), sentence(&it.cause)));
-        let line = first_of(&[&it.circuit_id, &it.remote_id]);
+        let line = first_non_empty(&[&it.circuit_id, &it.remote_id]);
         [
             link(&url_of(it, searched), name(it)),
             tone.badge(&it.state),
@@ -117,7 +117,7 @@ pub fn subscribers(report: &WhyReport, searched: &str, clock: Clock) -> Markup {
 }
 
 fn name(it: &Subscriber) -> &str {
-    first_of(&[
+    first_non_empty(&[
         &it.site,
         &it.user,
         &it.circuit_id,

@@ -22,7 +22,7 @@ const PERIOD_DEFAULT: &str = "25h";
 
 /// The colour of a status. The text next to it always gives the same information.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Tone {
+pub enum StatusColour {
     Good,
     Doubtful,
     Bad,
@@ -46,7 +46,7 @@ pub struct Period {
     pub seconds: u64,
 }
 
-impl Tone {
+impl StatusColour {
     pub const fn class(self) -> &'static str {
         match self {
             Self::Good => "good",
@@ -108,7 +108,7 @@ pub fn table<const N: usize>(columns: [Column; N], rows: impl IntoIterator<Item 
 }
 
 /// Renders key numbers in large type, each with its name and a remark.
-pub fn figures<const N: usize>(figures: [(&str, String, String); N]) -> Markup {
+pub fn stat_tiles<const N: usize>(figures: [(&str, String, String); N]) -> Markup {
     html! { dl.figures { @for (name, value, remark) in figures { div { dt { (name) } dd { strong { (value) } " " small { (remark) } } } } } }
 }
 
@@ -121,12 +121,12 @@ pub fn link(url: &str, name: &str) -> Markup {
     html! { a href=(url) { (text(name)) } }
 }
 
-pub fn figure<T>(value: Option<T>, format: fn(T) -> String) -> Markup {
+pub fn value_or_dash<T>(value: Option<T>, format: fn(T) -> String) -> Markup {
     text(&value.map(format).unwrap_or_default())
 }
 
 pub fn loss(percent: Option<f64>) -> Markup {
-    html! { span.alarming[percent >= Some(1.0)] { (figure(percent, human::percent)) } }
+    html! { span.alarming[percent >= Some(1.0)] { (value_or_dash(percent, human::percent)) } }
 }
 
 /// Formats a message as a sentence, with a capital letter and a full stop.
@@ -200,7 +200,7 @@ fn summary(all: &Measurement) -> Markup {
         0 => "not measured".to_owned(),
         probes => format!("{} of {} probes", human::number(all.lost), human::number(probes)),
     };
-    figures([
+    stat_tiles([
         ("Loss", or_dash(all.loss_percent().map(human::percent)), probes),
         (
             "Latency",

@@ -1,5 +1,5 @@
-//! The LACs and subscribers of the console demo. The loss and the delay are applied to the frames that reach a CPE, and the
-//! nodes measure them like any others.
+//! The LACs and subscribers of the console demo. The loss and the delay are applied to the frames that reach
+//! a CPE, and the nodes measure them like any others.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
@@ -94,14 +94,14 @@ fn run(mut line: ConnectedLac, mut cpes: Vec<Cpe>, by_call: &Numbers, routes: &R
     loop {
         let until = Instant::now() + TICK;
         while Instant::now() < until {
-            line.turn();
+            line.step();
         }
         let routes = lock(routes).clone();
         if !routes.contains(&line.target) {
             line.target = routes.first().copied().unwrap_or(line.target);
         }
         if line.lac.established {
-            cpes.iter_mut().for_each(|cpe| cpe.live(&mut line, &mut calls));
+            cpes.iter_mut().for_each(|cpe| cpe.tick(&mut line, &mut calls));
         }
         *lock(by_call) = cpes
             .iter()
@@ -115,7 +115,7 @@ pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Cpe {
-    fn live(&mut self, line: &mut ConnectedLac, calls: &mut impl Iterator<Item = u16>) {
+    fn tick(&mut self, line: &mut ConnectedLac, calls: &mut impl Iterator<Item = u16>) {
         let (now, time) = (Instant::now(), line.now());
         let Some(id) = self.call else {
             if now >= self.next_change {

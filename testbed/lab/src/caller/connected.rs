@@ -4,14 +4,14 @@ use std::io;
 use std::net::{SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
-use holdfast_host::process::PATIENCE;
+use holdfast_host::process::WAIT_TIMEOUT;
 use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::{SessionId, Settings};
 
 use super::{ScriptedLac, data_message};
 
 /// How long to wait for a datagram before running the timers.
-const TURN: Duration = Duration::from_millis(2);
+const READ_TIMEOUT: Duration = Duration::from_millis(2);
 
 /// A [`ScriptedLac`] with a UDP socket and the real clock.
 pub struct ConnectedLac {
@@ -34,7 +34,7 @@ pub type Impairment = Box<dyn FnMut(SessionId, &[u8]) -> Option<Duration> + Send
 impl ConnectedLac {
     /// Opens a tunnel with the local ID `tunnel`.
     pub fn open(socket: UdpSocket, target: SocketAddr, tunnel: u16, settings: Settings) -> io::Result<Self> {
-        socket.set_read_timeout(Some(TURN))?;
+        socket.set_read_timeout(Some(READ_TIMEOUT))?;
         Ok(Self {
             lac: ScriptedLac::new(Duration::from_secs(1), socket.local_addr()?, tunnel, 0, settings),
             socket,
@@ -50,7 +50,7 @@ impl ConnectedLac {
     pub fn place_call(&mut self, call: u16) -> SessionId {
         let now = self.now();
         self.lac.place_call(now, call);
-        self.turn();
+        self.step();
         SessionId::new(call).expect("not zero")
     }
 
@@ -58,11 +58,11 @@ impl ConnectedLac {
     pub fn hang_up(&mut self, call: u16) {
         let now = self.now();
         self.lac.hang_up(now, SessionId::new(call).expect("not zero"));
-        self.turn();
+        self.step();
     }
 
     /// Waits briefly for one datagram, runs the timers, and sends pending output.
-    pub fn turn(&mut self) {
+    pub fn step(&mut self) {
         let mut buffer = [0; 2048];
         // An error is a timeout, or a refused connection from a dead node.
         if let Ok(length) = self.socket.recv(&mut buffer) {
@@ -78,7 +78,7 @@ impl ConnectedLac {
         for call in self.lac.line.calls.values_mut() {
             call.client.handle_timeout(now);
         }
-        self.lac.settle(now);
+        self.lac.process_events(now);
         while let Some(datagram) = self.lac.line.connection.poll_transmit(now) {
             self.send(&datagram);
         }
@@ -141,11 +141,11 @@ impl ConnectedLac {
         let begun = Instant::now();
         while !happens(self) {
             assert!(
-                begun.elapsed() < PATIENCE,
+                begun.elapsed() < WAIT_TIMEOUT,
                 "in vain: {what}: {:?}",
                 self.lac.line.calls
             );
-            self.turn();
+            self.step();
         }
     }
 }

@@ -70,7 +70,7 @@ impl ScriptedLac {
 
     /// Handles the connection's events, and returns the calls that were answered or closed. A LAC has no
     /// session table to wait for, so all output is released at once.
-    pub fn settle(&mut self, now: Duration) -> Vec<SessionId> {
+    pub fn process_events(&mut self, now: Duration) -> Vec<SessionId> {
         let mut started = Vec::new();
         while let Some(event) = self.line.connection.poll_event() {
             match event {

@@ -1,7 +1,7 @@
 //! Makes an L2TPv2 LAC speak L2TPv3, by translating its datagrams in both directions.
 //!
-//! It uses nothing of `holdfast_protocol::v3`, so that it checks that code instead of agreeing with it. A 32-bit ID is the
-//! 16-bit tunnel ID followed by the session ID, which is also how Holdfast assigns its own.
+//! It uses nothing of `holdfast_protocol::v3`, so that it checks that code instead of agreeing with it. A
+//! 32-bit ID is the 16-bit tunnel ID followed by the session ID, which is also how Holdfast assigns its own.
 
 use std::collections::HashMap;
 
@@ -161,7 +161,7 @@ impl Translator {
     }
 
     fn outgoing_data(&mut self, packet: &DataPacket<'_>) -> Option<Vec<u8>> {
-        let id = join(packet.tunnel?.get(), packet.session?.get());
+        let id = join_ids(packet.tunnel?.get(), packet.session?.get());
         let session = self.sessions.get_mut(&id)?;
         let lead = if self.options.transport == Transport::Udp {
             &[0, 3, 0, 0][..]
@@ -200,7 +200,7 @@ impl Translator {
         let tunnel = header.tunnel.and_then(|id| self.tunnels.get(&id.get()));
         let own = tunnel.map(|tunnel| tunnel.own).or(assigned)?;
         if assigned.is_some() {
-            body.put(61, join(own, SUFFIX).to_be_bytes());
+            body.put(61, join_ids(own, SUFFIX).to_be_bytes());
         }
         match body.kind() {
             Some(SCCRQ) => {
@@ -210,7 +210,7 @@ impl Translator {
                 body.0
                     .extend(self.options.secret.as_ref().map(|_| (73, nonce(own))));
             }
-            Some(ICRQ..) => self.name_session(header, own, &mut body)?,
+            Some(ICRQ..) => self.translate_session_avps(header, own, &mut body)?,
             None if self.options.secret.is_some() => body.put(0, ACK.to_be_bytes()),
             _ => {}
         }
@@ -226,13 +226,13 @@ impl Translator {
         Some(message)
     }
 
-    fn name_session(&self, header: ControlHeader, own_tunnel: u16, body: &mut Body) -> Option<()> {
+    fn translate_session_avps(&self, header: ControlHeader, own_tunnel: u16, body: &mut Body) -> Option<()> {
         let theirs = header
             .tunnel
             .zip(header.session)
-            .map_or(0, |(tunnel, session)| join(tunnel.get(), session.get()));
+            .map_or(0, |(tunnel, session)| join_ids(tunnel.get(), session.get()));
         let own = body.take_number(14).map(|id| id as u16);
-        let own = join(
+        let own = join_ids(
             own_tunnel,
             own.or(self.sessions.get(&theirs).map(|session| session.own))?,
         );
@@ -289,7 +289,7 @@ impl Translator {
         }
         let is_ack = body.kind() == Some(ACK);
         body.0.retain(|(number, _)| *number < 59 && !is_ack);
-        Some(body.message(2, join(own, own_session), message))
+        Some(body.message(2, join_ids(own, own_session), message))
     }
 
     /// Verifies the digest. A tunnel ID may be reused, so any nonce received for it is accepted. A refusal of
@@ -318,7 +318,7 @@ impl Translator {
 
 /// Converts a control message of either version to the L2TPv2 layout, so that retransmissions can be
 /// compared: the digest is removed, and an ACK becomes a ZLB.
-pub fn unsigned(message: &[u8]) -> Vec<u8> {
+pub fn without_digest(message: &[u8]) -> Vec<u8> {
     let mut body = Body::of(message);
     if body.take(59).is_none() && message[1] == 2 {
         return message.to_vec();
@@ -333,7 +333,7 @@ pub fn unsigned(message: &[u8]) -> Vec<u8> {
     )
 }
 
-fn join(high: u16, low: u16) -> u32 {
+fn join_ids(high: u16, low: u16) -> u32 {
     u32::from(high) << 16 | u32::from(low)
 }
 

@@ -9,7 +9,7 @@ use holdfast_host::command::run;
 use nix::sys::signal::Signal;
 
 use super::error::{Error, Result};
-use super::router::Side;
+use super::router::RouterParams;
 use crate::frr::Configuration;
 use crate::namespace::Namespace;
 use crate::process::{POLL, ProcessGroup};
@@ -22,18 +22,18 @@ const NODES6: &str = "fd00:2::/32";
 /// BGP hold time in seconds. BFD detects failures much sooner.
 const HOLD_TIME: u32 = 9;
 /// How long BIRD may take until it answers.
-const START_LIMIT: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// Missed BFD packets after which a neighbour counts as gone.
 const MULTIPLIER: u32 = 3;
 
 /// A running BIRD. Dropping it kills the process.
 #[derive(Debug)]
-pub struct Speaker {
+pub struct BgpSpeaker {
     process: ProcessGroup,
     control: PathBuf,
 }
 
-impl Speaker {
+impl BgpSpeaker {
     /// Starts BIRD with `configuration`; its files in `folder` begin with `name`.
     pub fn start(namespace: &Namespace, folder: &Path, name: &str, configuration: &str) -> Result<Self> {
         let file = folder.join(format!("{name}.conf"));
@@ -57,8 +57,8 @@ impl Speaker {
             process: ProcessGroup::spawn(&mut command)?,
             control,
         };
-        let deadline = Instant::now() + START_LIMIT;
-        while let Err(error) = speaker.ask(&["show", "status"]) {
+        let deadline = Instant::now() + START_TIMEOUT;
+        while let Err(error) = speaker.birdc(&["show", "status"]) {
             if speaker.process.status().is_some() || Instant::now() > deadline {
                 let log = fs::read_to_string(folder.join(format!("{name}.log")))?;
                 return Err(Error::Unmet(format!("BIRD of {name}: {error}\n{log}")));
@@ -73,7 +73,7 @@ impl Speaker {
     }
 
     /// Runs `birdc` and returns its output.
-    pub fn ask(&self, arguments: &[&str]) -> Result<String> {
+    pub fn birdc(&self, arguments: &[&str]) -> Result<String> {
         let mut command = Command::new("birdc");
         command.arg("-s").arg(&self.control).args(arguments);
         Ok(run(&mut command)?)
@@ -84,7 +84,7 @@ impl Speaker {
 const SIDES: [&str; 2] = ["10.10.0.0/16", "0.0.0.0/0"];
 
 /// Returns the prefix of a router's own side, then that of the other router's side.
-fn near_and_far(side: &Side) -> [&'static str; 2] {
+fn near_and_far(side: &RouterParams) -> [&'static str; 2] {
     let [lacs, core] = SIDES;
     if side.number == 1 {
         [lacs, core]
@@ -95,15 +95,15 @@ fn near_and_far(side: &Side) -> [&'static str; 2] {
 
 /// Returns a router's BIRD configuration. If the routers are linked, each also announces the other's side
 /// with a longer AS path while that link is up.
-pub fn router(side: &Side) -> String {
-    let Side { number, bfd_ms, .. } = *side;
+pub fn bird_router_config(side: &RouterParams) -> String {
+    let RouterParams { number, bfd_ms, .. } = *side;
     let [near, far] = near_and_far(side);
     let by_the_other = match side.apart {
         true => String::new(),
         false => format!("route {far} via 10.30.0.{};", 3 - number),
     };
     let ipv6 = match side.ipv6 {
-        true => router6(number),
+        true => bird_ipv6_config(number),
         false => String::new(),
     };
     format!(
@@ -127,8 +127,8 @@ protocol bgp lns {{
 }
 
 /// Returns a router's FRR configuration. The route to the other side is redistributed from the kernel.
-pub fn router_of_frr(side: &Side) -> Configuration {
-    let Side { number, bfd_ms, .. } = *side;
+pub fn frr_router_config(side: &RouterParams) -> Configuration {
+    let RouterParams { number, bfd_ms, .. } = *side;
     let [near, far] = near_and_far(side);
     let by_the_other = match side.apart {
         true => "",
@@ -174,7 +174,7 @@ router bgp {ROUTERS_AS}
 }
 
 /// Returns router 2's IPv6 configuration: it imports the nodes' prefixes and announces a default route.
-fn router6(number: u8) -> String {
+fn bird_ipv6_config(number: u8) -> String {
     format!(
         r#"protocol static {{ ipv6; route ::/0 unreachable; }}
 protocol kernel {{ merge paths on limit 16; ipv6 {{ import none; export where source = RTS_BGP; }}; }}

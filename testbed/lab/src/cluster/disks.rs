@@ -5,13 +5,13 @@ use std::fs::File;
 use holdfast_host::Error;
 
 use super::error::Result;
-use super::topology::Bed;
+use super::topology::ChaosLab;
 use crate::capture::retry;
 
 /// Replaces the `[cluster]` header to turn on automatic membership.
 pub const AUTOMATIC: &str = "[cluster]\nautomatic = true\n";
 
-impl Bed {
+impl ChaosLab {
     /// Replaces a dead node by one with the next ID, as operations.md describes, and returns that ID. The nodes'
     /// configuration files are written again.
     pub fn replace_node(&mut self, dead: u8) -> Result<u8> {
@@ -21,9 +21,9 @@ impl Bed {
         let members: Vec<u8> = self.nodes.keys().copied().chain([new]).collect();
         self.set_members(&members)?;
         for node in self.nodes.values().filter(|node| node.pid().is_some()) {
-            node.ask(&["reload"])?;
+            node.run_cli(&["reload"])?;
         }
-        self.start_newcomer(new, &members)?;
+        self.start_joining_node(new, &members)?;
         self.command_cluster("add", new)?;
         self.node(new)?.wait_ready()?;
         self.command_cluster("undrain", new)?;
@@ -39,7 +39,7 @@ impl Bed {
 
     /// Truncates the counter files of a dead node to a third of their length.
     pub fn truncate_counters(&self, dead: u8) -> Result<()> {
-        let data = self.folder().join(format!("node{dead}/data"));
+        let data = self.directory().join(format!("node{dead}/data"));
         for name in ["counters", "counters-of-others", "counters-kept"] {
             let file = File::options().append(true).create(true).open(data.join(name))?;
             file.set_len(file.metadata()?.len() / 3)?;
@@ -58,7 +58,7 @@ impl Bed {
             .ok_or_else(|| Error::unmet("no other node runs"))?;
         retry(|| {
             other
-                .ask(&["cluster", verb, &about.to_string()])
+                .run_cli(&["cluster", verb, &about.to_string()])
                 .map_err(Error::unmet)
         })?;
         Ok(())

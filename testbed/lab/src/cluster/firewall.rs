@@ -6,19 +6,19 @@ use super::error::Result;
 use crate::namespace::Namespace;
 
 /// Rule priorities. The drop rules must come first, so the kernel's `local` rule is moved after them.
-const OURS: u8 = 1;
-const OWN_ADDRESSES: u8 = 10;
+const DROP_RULE_PRIORITY: u8 = 1;
+const LOCAL_RULE_PRIORITY: u8 = 10;
 
 /// The traffic to drop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Dropped {
+pub enum BlockedTraffic {
     Everything,
     /// RFC 5881 §4.
     Bfd,
     Bgp,
 }
 
-impl Dropped {
+impl BlockedTraffic {
     /// Returns the selectors for `ip rule`. Between a node and its routers, only BGP uses port 179.
     fn selectors(self) -> &'static [&'static str] {
         match self {
@@ -29,7 +29,7 @@ impl Dropped {
     }
 }
 
-impl fmt::Display for Dropped {
+impl fmt::Display for BlockedTraffic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Everything => "nothing",
@@ -40,24 +40,29 @@ impl fmt::Display for Dropped {
 }
 
 /// Starts dropping this traffic when it arrives on `device`.
-pub fn build(namespace: &Namespace, device: &str, dropped: Dropped) -> Result<()> {
-    open(namespace)?;
-    namespace.ip(&format!("rule add pref {OWN_ADDRESSES} lookup local"))?;
+pub fn block(namespace: &Namespace, device: &str, dropped: BlockedTraffic) -> Result<()> {
+    unblock(namespace)?;
+    namespace.ip(&format!("rule add pref {LOCAL_RULE_PRIORITY} lookup local"))?;
     namespace.ip("rule del pref 0")?;
     for selector in dropped.selectors() {
-        namespace.ip(&format!("rule add pref {OURS} iif {device} {selector} blackhole"))?;
+        namespace.ip(&format!(
+            "rule add pref {DROP_RULE_PRIORITY} iif {device} {selector} blackhole"
+        ))?;
     }
     Ok(())
 }
 
 /// Removes all drop rules.
-pub fn open(namespace: &Namespace) -> Result<()> {
+pub fn unblock(namespace: &Namespace) -> Result<()> {
     if !namespace.ip("rule show pref 0")?.contains("local") {
         namespace.ip("rule add pref 0 lookup local")?;
-        namespace.ip(&format!("rule del pref {OWN_ADDRESSES}"))?;
+        namespace.ip(&format!("rule del pref {LOCAL_RULE_PRIORITY}"))?;
     }
-    for _ in namespace.ip(&format!("rule show pref {OURS}"))?.lines() {
-        namespace.ip(&format!("rule del pref {OURS}"))?;
+    for _ in namespace
+        .ip(&format!("rule show pref {DROP_RULE_PRIORITY}"))?
+        .lines()
+    {
+        namespace.ip(&format!("rule del pref {DROP_RULE_PRIORITY}"))?;
     }
     Ok(())
 }

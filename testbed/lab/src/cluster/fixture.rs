@@ -7,19 +7,19 @@ use std::net::SocketAddrV4;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use holdfast_host::command::own_program;
+use holdfast_host::command::current_executable;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::error::{Error, Result};
-use super::node::{TunnelInfo, View};
+use super::node::{ClusterView, TunnelInfo};
 use super::real_client::RealClient;
-use super::scenario_result::{RealClientSaw, Times, Verdict};
-use super::site_tunnels::FarEnd;
+use super::scenario_result::{ClientDisturbance, ScenarioResult, Times};
+use super::site_tunnels::RemoteLns;
 use super::standing_checks::Checks;
-use super::topology::{Bed, CORE, FIRST_LAC};
+use super::topology::{CORE, ChaosLab, FIRST_LAC};
 use crate::image::Image;
-use crate::load_generator::{Command, HangUp, Moment, Plan, Report, Session, Simulator, SinceMark};
+use crate::load_generator::{Command, HangUp, Milestone, Plan, Report, Session, Simulator, SinceMark};
 use crate::node_config::USER;
 
 /// How long the sessions may take to come up.
@@ -29,14 +29,14 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(35);
 /// How long the calls placed after a fault may take. Longer than any client or LAC timeout.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(70);
 /// Duration of the baseline measurement before a fault.
-const QUIET: Duration = Duration::from_secs(1);
+const BASELINE_TIME: Duration = Duration::from_secs(1);
 /// Minimum observation time after a fault.
-const WATCH: Duration = Duration::from_secs(3);
+const MIN_OBSERVATION_TIME: Duration = Duration::from_secs(3);
 /// How long the cluster may take to settle after a fault.
-const AGREE_TIMEOUT: Duration = Duration::from_secs(30);
-const POLL: Duration = Duration::from_millis(20);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Subscribers in addition to the permanent ones. They dial only during faults.
-pub const EXTRA: u32 = 200;
+pub const SPARE_SUBSCRIBERS: u32 = 200;
 /// Sessions that ping every millisecond; the others do every second.
 const FAST_SESSIONS: u32 = 20;
 const FAST_INTERVAL_US: u64 = 1_000;
@@ -58,7 +58,7 @@ const HELLO_REPEAT_MS: u64 = 50;
 
 /// Load and options of a chaos run.
 #[derive(Clone, Copy, Debug)]
-pub struct Setting {
+pub struct ScenarioParams {
     pub sessions: u32,
     pub tunnels: u32,
     pub seed: u64,
@@ -69,7 +69,7 @@ pub struct Setting {
     pub sequencing: bool,
 }
 
-impl Setting {
+impl ScenarioParams {
     /// Limits the sessions so that each can be checked individually, with enough tunnels that every node owns
     /// some.
     pub fn small(self) -> Self {
@@ -89,7 +89,7 @@ impl Setting {
 
 /// A lab with its subscribers, on which scenarios run in sequence.
 #[derive(Debug)]
-pub struct Stage {
+pub struct ChaosFixture {
     /// Must be dropped before the lab, because it runs in one of the lab's namespaces.
     pub simulator: Simulator,
     /// Must also be dropped before the lab.
@@ -97,9 +97,9 @@ pub struct Stage {
     /// Present during a scenario with RADIUS.
     pub checks: Option<Checks>,
     image: Option<Image>,
-    pub bed: Bed,
+    pub bed: ChaosLab,
     pub rng: StdRng,
-    pub setting: Setting,
+    pub setting: ScenarioParams,
     /// Number of failures in a randomized scenario.
     pub rounds: u32,
     /// For how long the soak causes faults.
@@ -114,18 +114,18 @@ pub struct Stage {
     begun: Instant,
 }
 
-impl Stage {
+impl ChaosFixture {
     /// Establishes the sessions.
-    pub fn open(bed: Bed, setting: Setting, image: Option<Image>) -> Result<Self> {
+    pub fn open(bed: ChaosLab, setting: ScenarioParams, image: Option<Image>) -> Result<Self> {
         let plan = Plan {
             tunnels: setting.tunnels,
-            sessions: setting.sessions + EXTRA.max(setting.tunnels),
+            sessions: setting.sessions + SPARE_SUBSCRIBERS.max(setting.tunnels),
             sequencing: setting.sequencing,
             outgoing: !setting.sequencing,
             seed: setting.seed,
             ..bed.plan()
         };
-        let simulator = Simulator::spawn_by(bed.lac.command(own_program()), &bed.with_version(plan))?;
+        let simulator = Simulator::spawn_by(bed.lac.command(current_executable()), &bed.with_version(plan))?;
         let mut stage = Self {
             simulator,
             real: None,
@@ -169,7 +169,7 @@ impl Stage {
         self.connect_real_client()?;
         let has_radius = self.bed.radius().is_ok();
         self.checks = has_radius.then(|| Checks::begin(&self.bed)).transpose()?;
-        self.simulator.ask(&Command::Ping {
+        self.simulator.request(&Command::Ping {
             interval_ms: self.setting.slow_interval().as_millis() as u64,
             host: Some(CORE),
             fast_sessions: FAST_SESSIONS,
@@ -179,19 +179,19 @@ impl Stage {
                 FAST_INTERVAL_US
             },
         })?;
-        self.simulator.ask(&Command::Probe {
+        self.simulator.request(&Command::Probe {
             interval_ms: HELLO_INTERVAL_MS,
             repeat_ms: HELLO_REPEAT_MS,
         })?;
         self.before = self.simulator.report()?;
-        self.read_logs();
+        self.take_panics();
         self.times = Times::default();
         self.notes.clear();
         self.broken.clear();
         let far_end = self.bed.far_end.as_mut();
-        let lost = far_end.map_or(Ok(0), FarEnd::begin)?;
+        let lost = far_end.map_or(Ok(0), RemoteLns::begin)?;
         if lost > 0 {
-            self.breach(format!(
+            self.violation(format!(
                 "{lost} lines of the cluster's own were lost since the scenario before"
             ));
         }
@@ -204,7 +204,7 @@ impl Stage {
             self.real = Some(RealClient::connect(
                 image,
                 &self.bed.lac,
-                self.bed.folder(),
+                self.bed.directory(),
                 USER,
                 self.bed.client_options(),
             )?);
@@ -218,7 +218,7 @@ impl Stage {
         let image = self.image.as_ref();
         let image = image.ok_or_else(|| Error::Unmet("this needs the real client".into()))?;
         let options = [options, self.bed.client_options()].concat();
-        let client = RealClient::connect(image, &self.bed.lac, self.bed.folder(), user, &options)?;
+        let client = RealClient::connect(image, &self.bed.lac, self.bed.directory(), user, &options)?;
         Ok(self.real.insert(client))
     }
 
@@ -228,91 +228,99 @@ impl Stage {
     }
 
     /// Stops the real client. The next scenario connects a new one.
-    pub fn dismiss_real_client(&mut self) {
+    pub fn stop_real_client(&mut self) {
         self.real = None;
     }
 
     /// Checks the real client, and stops it if it was disturbed.
-    fn ask_real_client(&mut self) -> Option<RealClientSaw> {
+    fn check_real_client(&mut self) -> Option<ClientDisturbance> {
         let disturbance = self.real.as_ref()?.expect_undisturbed().err();
         let Some(disturbance) = disturbance else {
-            return Some(RealClientSaw::Nothing);
+            return Some(ClientDisturbance::Nothing);
         };
         self.note(format!("the real client: {disturbance}"));
         self.real = None;
-        Some(RealClientSaw::Something)
+        Some(ClientDisturbance::Something)
     }
 
     /// Runs `action`, places one call per tunnel right after it, and measures the effect on subscribers.
-    pub fn event(&mut self, action: impl FnOnce(&mut Bed) -> Result<()>) -> Result<()> {
-        self.quiet()?;
-        self.simulator.ask(&Command::Mark)?;
+    pub fn measure_event(&mut self, action: impl FnOnce(&mut ChaosLab) -> Result<()>) -> Result<()> {
+        self.measure_baseline()?;
+        self.simulator.request(&Command::Mark)?;
         action(&mut self.bed)?;
         self.simulator.dial(self.setting.tunnels, None)?;
-        self.observe(WATCH, SETTLE_TIMEOUT)?;
-        self.conclude()
+        self.observe(MIN_OBSERVATION_TIME, SETTLE_TIMEOUT)?;
+        self.finish_calls()
     }
 
-    /// Like [`Self::event`] for a persistent fault. Observes for exactly `time`, and leaves pending calls to
+    /// Like [`Self::measure_event`] for a persistent fault. Observes for exactly `time`, and leaves pending calls to
     /// the next event.
-    pub fn event_for(&mut self, time: Duration, action: impl FnOnce(&mut Bed) -> Result<()>) -> Result<()> {
-        self.quiet()?;
-        self.simulator.ask(&Command::Mark)?;
+    pub fn measure_event_for(
+        &mut self,
+        time: Duration,
+        action: impl FnOnce(&mut ChaosLab) -> Result<()>,
+    ) -> Result<()> {
+        self.measure_baseline()?;
+        self.simulator.request(&Command::Mark)?;
         action(&mut self.bed)?;
         self.simulator.dial(self.setting.tunnels, None)?;
         self.observe(time, time).map(drop)
     }
 
-    /// Like [`Self::event`], while `rate` calls per second arrive for a few seconds.
-    pub fn event_under_load(&mut self, rate: f64, action: impl FnOnce(&mut Bed) -> Result<()>) -> Result<()> {
-        self.quiet()?;
-        self.simulator.dial_paced(EXTRA, rate)?;
-        std::thread::sleep(QUIET);
-        self.simulator.ask(&Command::Mark)?;
+    /// Like [`Self::measure_event`], while `rate` calls per second arrive for a few seconds.
+    pub fn measure_event_under_load(
+        &mut self,
+        rate: f64,
+        action: impl FnOnce(&mut ChaosLab) -> Result<()>,
+    ) -> Result<()> {
+        self.measure_baseline()?;
+        self.simulator.dial_paced(SPARE_SUBSCRIBERS, rate)?;
+        std::thread::sleep(BASELINE_TIME);
+        self.simulator.request(&Command::Mark)?;
         action(&mut self.bed)?;
-        self.observe(WATCH, SETTLE_TIMEOUT)?;
-        self.conclude()
+        self.observe(MIN_OBSERVATION_TIME, SETTLE_TIMEOUT)?;
+        self.finish_calls()
     }
 
-    /// Like [`Self::event`], but the simulator kills `node`, `delay` after the `count`th occurrence of
+    /// Like [`Self::measure_event`], but the simulator kills `node`, `delay` after the `count`th occurrence of
     /// `moment` on the node's tunnels. `provoke` starts the traffic that leads to it.
-    pub fn event_at(
+    pub fn measure_kill_at(
         &mut self,
-        (moment, count, delay): (Moment, u64, Duration),
+        (moment, count, delay): (Milestone, u64, Duration),
         node: u8,
         provoke: impl FnOnce(&mut Simulator) -> Result<()>,
     ) -> Result<()> {
-        self.quiet()?;
+        self.measure_baseline()?;
         let pid = self.bed.node(node)?.pid();
         let tunnels = self.bed.node(node)?.tunnels()?;
         let tunnels = tunnels.iter().filter_map(lac_and_id).collect();
-        self.simulator.ask(&Command::Disarm)?;
-        self.simulator.ask(&Command::Watch {
+        self.simulator.request(&Command::Disarm)?;
+        self.simulator.request(&Command::Watch {
             tunnels: Some(tunnels),
         })?;
         self.simulator.arm(moment, count, delay, pid)?;
         provoke(&mut self.simulator)?;
         if !self.bed.node(node)?.wait_gone(Duration::from_secs(10)) {
-            self.simulator.ask(&Command::Disarm)?;
-            self.simulator.ask(&Command::Mark)?;
+            self.simulator.request(&Command::Disarm)?;
+            self.simulator.request(&Command::Mark)?;
             self.bed.node(node)?.kill()?;
             self.note(format!(
                 "{moment:?} number {count} did not come: killed without it"
             ));
         }
-        self.simulator.ask(&Command::Watch { tunnels: None })?;
+        self.simulator.request(&Command::Watch { tunnels: None })?;
         if !self.is_cluster() {
             // A standalone node has no failover, so restart it.
             self.bed.node(node)?.start()?;
         }
-        self.observe(WATCH, SETTLE_TIMEOUT)?;
-        self.conclude()
+        self.observe(MIN_OBSERVATION_TIME, SETTLE_TIMEOUT)?;
+        self.finish_calls()
     }
 
     /// Measures the data gaps without a fault, as a baseline.
-    pub fn quiet(&mut self) -> Result<()> {
-        self.simulator.ask(&Command::Mark)?;
-        std::thread::sleep(QUIET);
+    pub fn measure_baseline(&mut self) -> Result<()> {
+        self.simulator.request(&Command::Mark)?;
+        std::thread::sleep(BASELINE_TIME);
         if let Some(quiet) = self.simulator.report()?.since_mark {
             self.times.quiet.extend(quiet.fast_gaps_ms);
         }
@@ -333,7 +341,7 @@ impl Stage {
             if begun.elapsed() >= most || settled && begun.elapsed() >= least {
                 break report;
             }
-            std::thread::sleep(POLL);
+            std::thread::sleep(POLL_INTERVAL);
         };
         let since = report.since_mark.unwrap_or_default();
         self.times.add(&since);
@@ -341,29 +349,29 @@ impl Stage {
     }
 
     /// Waits until the event's calls have come up or failed, then hangs them up.
-    pub fn conclude(&mut self) -> Result<()> {
+    pub fn finish_calls(&mut self) -> Result<()> {
         // `observe` may have returned between two paced calls, so a call can still be pending.
         self.simulator.dial(0, None)?;
         let deadline = Instant::now() + SETTLE_TIMEOUT;
         let mut pending = self.simulator.report()?.sessions_pending;
         while pending > 0 && Instant::now() < deadline {
-            std::thread::sleep(POLL);
+            std::thread::sleep(POLL_INTERVAL);
             pending = self.simulator.report()?.sessions_pending;
         }
         if pending > 0 {
-            self.breach(format!(
+            self.violation(format!(
                 "{pending} calls neither came up nor failed within {} s",
                 SETTLE_TIMEOUT.as_secs()
             ));
         }
-        self.dismiss()
+        self.hang_up_spare_calls()
     }
 
     /// Stops dialling and hangs up the event's calls. Calls that ride-through has discarded need this,
     /// because the simulated LACs have no call timeout.
-    pub fn dismiss(&mut self) -> Result<()> {
+    pub fn hang_up_spare_calls(&mut self) -> Result<()> {
         self.simulator.dial(0, None)?;
-        self.simulator.ask(&Command::HangUp {
+        self.simulator.request(&Command::HangUp {
             from: self.setting.sessions,
             sessions: None,
             by: HangUp::Disconnect,
@@ -377,7 +385,7 @@ impl Stage {
     }
 
     /// Records a violation, which fails the scenario.
-    pub fn breach(&mut self, what: String) {
+    pub fn violation(&mut self, what: String) {
         self.broken.push(what);
     }
 
@@ -385,7 +393,7 @@ impl Stage {
     pub fn expect_no_failures(&mut self) -> Result<()> {
         let failures = difference(&self.simulator.report()?.failures, &self.before.failures);
         for (reason, count) in failures {
-            self.breach(format!("{count} calls failed: {reason}"));
+            self.violation(format!("{count} calls failed: {reason}"));
         }
         Ok(())
     }
@@ -405,7 +413,7 @@ impl Stage {
         if !self.is_cluster() {
             return Ok(1);
         }
-        let view = self.bed.view()?;
+        let view = self.bed.cluster_view()?;
         let most = view.nodes.iter().max_by_key(|member| member.groups);
         most.map(|member| member.id)
             .ok_or_else(|| Error::Unmet("cluster status names no node".into()))
@@ -416,18 +424,18 @@ impl Stage {
         if !self.is_cluster() {
             return Ok(1);
         }
-        match self.bed.view()?.leader {
+        match self.bed.cluster_view()?.leader {
             0 => Err(Error::Unmet("there is no leader".into())),
             leader => Ok(leader),
         }
     }
 
     /// Returns the follower that owns the fewest groups.
-    pub fn bystander(&self) -> Result<u8> {
+    pub fn least_loaded_follower(&self) -> Result<u8> {
         if !self.is_cluster() {
             return Ok(1);
         }
-        let view = self.bed.view()?;
+        let view = self.bed.cluster_view()?;
         let others = view.nodes.iter().filter(|member| member.id != view.leader);
         others
             .min_by_key(|member| member.groups)
@@ -448,56 +456,56 @@ impl Stage {
             node.wait_ready()?;
         }
         self.bed.wait_routes()?;
-        self.agree()
+        self.wait_settled()
     }
 
-    /// Waits until the cluster is settled; see [`View::is_settled`].
-    pub fn agree(&self) -> Result<()> {
+    /// Waits until the cluster is settled; see [`ClusterView::is_settled`].
+    pub fn wait_settled(&self) -> Result<()> {
         if !self.is_cluster() {
             return Ok(());
         }
-        let deadline = Instant::now() + AGREE_TIMEOUT;
+        let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
         loop {
-            let view = self.bed.view();
-            let whole = |view: &View| view.nodes.len() == self.bed.nodes.len() && view.is_settled();
+            let view = self.bed.cluster_view();
+            let whole = |view: &ClusterView| view.nodes.len() == self.bed.nodes.len() && view.is_settled();
             if view.as_ref().is_ok_and(whole) {
                 return Ok(());
             }
             if Instant::now() > deadline {
                 return Err(Error::Unmet(format!(
                     "the cluster does not agree within {} s: {view:?}",
-                    AGREE_TIMEOUT.as_secs()
+                    CONVERGENCE_TIMEOUT.as_secs()
                 )));
             }
-            std::thread::sleep(POLL);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
     /// Checks all sessions, tunnels and logs, and returns the scenario's result.
-    pub fn finish(&mut self, scenario: &str, outcome: Result<()>) -> Result<Verdict> {
+    pub fn finish(&mut self, scenario: &str, outcome: Result<()>) -> Result<ScenarioResult> {
         if let Err(error) = outcome {
-            self.breach(error.to_string());
+            self.violation(error.to_string());
         }
-        for panic in self.read_logs() {
-            self.breach(panic);
+        for panic in self.take_panics() {
+            self.violation(panic);
         }
-        self.simulator.ask(&Command::Disarm)?;
-        self.dismiss()?;
-        self.simulator.ask(&Command::Probe {
+        self.simulator.request(&Command::Disarm)?;
+        self.hang_up_spare_calls()?;
+        self.simulator.request(&Command::Probe {
             interval_ms: 0,
             repeat_ms: 0,
         })?;
         let checked = self.simulator.check(CHECK_TIMEOUT)?;
-        let real_client = self.ask_real_client();
+        let real_client = self.check_real_client();
         let far_end = self.bed.far_end.as_ref();
-        let lines = far_end.map_or(Ok((0, 0)), FarEnd::disturbed)?;
+        let lines = far_end.map_or(Ok((0, 0)), RemoteLns::disturbed)?;
         let report = self.simulator.report()?;
         let sessions = self.simulator.sessions()?;
         self.finish_checks();
         let before = &self.before;
         let mut stuck_since = report.clone();
         stuck_since.control_channels_stuck -= before.control_channels_stuck;
-        let mut verdict = Verdict {
+        let mut verdict = ScenarioResult {
             scenario: scenario.into(),
             seed: self.setting.seed,
             nodes: self.bed.nodes.len(),
@@ -520,12 +528,12 @@ impl Stage {
             notes: std::mem::take(&mut self.notes),
             broken: std::mem::take(&mut self.broken),
             seconds: self.begun.elapsed().as_secs_f64(),
-            ..Verdict::default()
+            ..ScenarioResult::default()
         };
         verdict.set_times(&self.times);
         if !verdict.passed() {
-            self.bed.write_down_radius()?;
-            verdict.evidence = Some(self.keep_evidence(scenario, &sessions)?);
+            self.bed.save_radius_logs()?;
+            verdict.evidence = Some(self.save_evidence(scenario, &sessions)?);
         }
         Ok(verdict)
     }
@@ -537,18 +545,18 @@ impl Stage {
         };
         match checks.finish(&self.bed, &mut self.simulator) {
             Ok(violations) => self.broken.extend(violations),
-            Err(error) => self.breach(format!("the standing checks could not finish: {error}")),
+            Err(error) => self.violation(format!("the standing checks could not finish: {error}")),
         }
         self.note(checks.summary());
-        let panics = self.read_logs();
+        let panics = self.take_panics();
         self.broken.extend(panics);
     }
 
     /// Returns the panics that the nodes have logged since the last call.
-    pub fn read_logs(&mut self) -> Vec<String> {
+    pub fn take_panics(&mut self) -> Vec<String> {
         let mut panics = Vec::new();
         for (id, node) in &self.bed.nodes {
-            let (text, end) = node.printed_since(self.printed.get(id).copied().unwrap_or(0));
+            let (text, end) = node.log_since(self.printed.get(id).copied().unwrap_or(0));
             self.printed.insert(*id, end);
             let lines = text.lines().filter(|line| line.contains("panicked at"));
             panics.extend(lines.map(|line| format!("node {id}: {line}")));
@@ -557,10 +565,10 @@ impl Stage {
     }
 
     /// Saves logs, configurations and the simulator's events and sessions to a persistent directory.
-    fn keep_evidence(&mut self, scenario: &str, sessions: &[Session]) -> Result<PathBuf> {
+    fn save_evidence(&mut self, scenario: &str, sessions: &[Session]) -> Result<PathBuf> {
         let name = format!("holdfast-chaos-{scenario}-{}", self.setting.seed);
         let to = std::env::temp_dir().join(name);
-        copy_folder(self.bed.folder(), &to)?;
+        copy_dir(self.bed.directory(), &to)?;
         let events: Vec<_> = self
             .simulator
             .take_events()
@@ -591,14 +599,14 @@ fn difference(now: &BTreeMap<String, u64>, before: &BTreeMap<String, u64>) -> BT
 }
 
 /// Copies the regular files of a directory recursively.
-fn copy_folder(from: &Path, to: &Path) -> std::io::Result<()> {
+fn copy_dir(from: &Path, to: &Path) -> std::io::Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         let kind = entry.file_type()?;
         let target = to.join(entry.file_name());
         if kind.is_dir() {
-            copy_folder(&entry.path(), &target)?;
+            copy_dir(&entry.path(), &target)?;
         } else if kind.is_file() {
             // Temporary files may disappear during the copy.
             let _ = fs::copy(entry.path(), target);

@@ -30,12 +30,12 @@ pub const PORT: u16 = 1710;
 /// Maximum packets read from one device before moving to the next.
 const BATCH: usize = 64;
 /// How often an idle switch checks for configuration changes.
-const TURN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Offset of the protocol field in an IPv4 header.
 const PROTOCOL_AT: usize = 9;
 const UDP: u8 = 17;
 /// Drops every packet.
-const CUT: Impairment = Impairment {
+const DROP_ALL: Impairment = Impairment {
     loss: 100.0,
     duplication: 0.0,
     reordering: 0.0,
@@ -50,12 +50,12 @@ pub fn address(node: u8) -> Ipv4Addr {
 /// The switch; it ends when it is dropped, and the devices with it.
 #[derive(Debug)]
 pub struct Mesh {
-    shared: Arc<Shared>,
+    shared: Arc<Switch>,
     thread: Option<JoinHandle<()>>,
 }
 
 #[derive(Debug)]
-struct Shared {
+struct Switch {
     state: Mutex<State>,
     stop: AtomicBool,
 }
@@ -76,7 +76,7 @@ struct State {
 
 impl Mesh {
     pub fn start(seed: u64) -> Result<Self> {
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(Switch {
             state: Mutex::new(State {
                 seed,
                 ports: BTreeMap::new(),
@@ -142,20 +142,20 @@ impl Mesh {
     }
 
     /// Impairs the links that are not partitioned.
-    pub fn impair_uncut(&self, impairment: Impairment) {
+    pub fn impair_connected(&self, impairment: Impairment) {
         let mut state = self.shared.lock();
         let uncut = state.links.values_mut().filter(|link| !link.is_cut());
         uncut.for_each(|link| link.set(impairment));
     }
 
     /// Drops all packets from `node`.
-    pub fn mute(&self, node: u8) {
-        self.set_where(CUT, |from, _| from == node);
+    pub fn drop_from(&self, node: u8) {
+        self.set_where(DROP_ALL, |from, _| from == node);
     }
 
     /// Drops all packets to `node`.
-    pub fn deafen(&self, node: u8) {
-        self.set_where(CUT, |_, to| to == node);
+    pub fn drop_to(&self, node: u8) {
+        self.set_where(DROP_ALL, |_, to| to == node);
     }
 
     /// No UDP passes between this node and the others, while TCP does.
@@ -176,7 +176,7 @@ impl Mesh {
     }
 
     /// Returns a function that lists the partitioned (sender, receiver) pairs.
-    pub fn watch_cuts(&self) -> impl Fn() -> BTreeSet<(u8, u8)> + use<> {
+    pub fn watch_partitions(&self) -> impl Fn() -> BTreeSet<(u8, u8)> + use<> {
         let shared = self.shared.clone();
         move || {
             let state = shared.lock();
@@ -203,7 +203,7 @@ impl Drop for Mesh {
     }
 }
 
-impl Shared {
+impl Switch {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("nobody panics with it")
     }
@@ -217,7 +217,9 @@ impl Shared {
                 state.deliver_due(origin.elapsed());
                 (state.ports.clone(), state.poll_timeout())
             };
-            let wait = next.map_or(TURN, |next| next.saturating_sub(origin.elapsed()).min(TURN));
+            let wait = next.map_or(POLL_INTERVAL, |next| {
+                next.saturating_sub(origin.elapsed()).min(POLL_INTERVAL)
+            });
             let mut descriptors: Vec<_> = ports
                 .values()
                 .map(|port| PollFd::new(port.as_fd(), PollFlags::POLLIN))
@@ -298,7 +300,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_packet_tells_whom_it_is_for() {
+    fn receiver_is_derived_from_the_destination_address() {
         let mut packet = vec![0; 28];
         packet[0] = 0x45;
         packet[16..20].copy_from_slice(&[10, 77, 0, 3]);

@@ -13,11 +13,11 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::Deserialize;
 
-use super::bgp_speaker::{NODES_AS, ROUTERS_AS, Speaker};
+use super::bgp_speaker::{BgpSpeaker, NODES_AS, ROUTERS_AS};
 use super::error::{Error, Result};
 use super::features::{ipsec, l2tpv3, mppe};
-use super::process_faults::{self, Ailment};
-use super::standing_checks::Faults;
+use super::process_faults::{self, ProcessFault};
+use super::standing_checks::FaultRegistry;
 use super::topology::{ANYCAST, POOL, router6};
 use crate::daemon::Daemon;
 use crate::http::get;
@@ -27,14 +27,14 @@ use crate::process::ProcessGroup;
 use crate::server::{DELEGATED_POOL, LINK_POOL};
 
 /// How long a node may take until it answers on its control socket.
-const START_LIMIT: Duration = Duration::from_secs(20);
+const START_TIMEOUT: Duration = Duration::from_secs(20);
 /// `state` of a member that answers.
 const ALIVE: &str = "alive";
 /// Maximum lag in log entries for a member to count as caught up. HELLOs create new entries all the time.
 const MAX_BEHIND: u64 = 500;
 /// How long a killed daemon and its parent process may take to exit.
-const END_LIMIT: Duration = Duration::from_secs(30);
-const POLL: Duration = Duration::from_millis(20);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The site's user. Its address and network are routed and announced only while its session is up.
 const SITE_USER: &str = r#"[[user]]
@@ -50,7 +50,7 @@ const HTTP: &str = "[http]\n";
 
 /// Settings that apply to all nodes of a lab.
 #[derive(Clone, Debug)]
-pub struct Common {
+pub struct NodeTemplate {
     /// The `holdfast` program.
     pub program: PathBuf,
     /// The lab's directory.
@@ -70,10 +70,10 @@ pub struct Common {
     pub sessions: u32,
     /// Further sections of every node's configuration.
     pub sections: String,
-    pub faults: Faults,
+    pub faults: FaultRegistry,
 }
 
-impl Common {
+impl NodeTemplate {
     /// `[anycast]` of a node.
     fn anycast_section(&self, id: u8) -> String {
         let (bfd_ms, socket) = (self.bfd_ms, self.folder.join(format!("n{id}.ctl")));
@@ -108,10 +108,10 @@ pub struct Node {
     /// Whether the node is a witness, which votes but owns no groups.
     pub witness: bool,
     daemon: Daemon,
-    speaker: Option<Speaker>,
+    speaker: Option<BgpSpeaker>,
     /// `holdfast anycast watch`, which starts and stops with BIRD, not with the daemon.
     watch: Option<ProcessGroup>,
-    common: Common,
+    common: NodeTemplate,
     config: PathBuf,
     /// The directory whose files activate this node's [`process_faults`].
     ailments: PathBuf,
@@ -121,7 +121,7 @@ pub struct Node {
 /// The relevant fields of `holdfast cluster status --json`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
-pub struct View {
+pub struct ClusterView {
     /// 0 if no leader is known.
     pub leader: u8,
     pub term: u64,
@@ -169,9 +169,9 @@ pub struct TunnelInfo {
     pub owner: u64,
 }
 
-impl View {
+impl ClusterView {
     /// Whether every node other than a witness has its share of the 256 groups.
-    pub fn has_even_shares(&self) -> bool {
+    pub fn is_balanced(&self) -> bool {
         let serving = || self.nodes.iter().filter(|member| !member.witness);
         let count = serving().count();
         serving().all(|member| (256 / count..=256_usize.div_ceil(count)).contains(&(member.groups as usize)))
@@ -189,7 +189,13 @@ impl Node {
     /// Writes the configuration, with the cluster's `sections`, but starts nothing.
     ///
     /// A witness is unreachable for LACs and runs no BIRD.
-    pub fn new(id: u8, namespace: Namespace, common: &Common, sections: &str, witness: bool) -> Result<Self> {
+    pub fn new(
+        id: u8,
+        namespace: Namespace,
+        common: &NodeTemplate,
+        sections: &str,
+        witness: bool,
+    ) -> Result<Self> {
         let folder = common.folder.join(format!("node{id}"));
         fs::create_dir_all(&folder)?;
         let own = match (witness, common.ipsec) {
@@ -230,9 +236,9 @@ impl Node {
     }
 
     /// Waits for the daemon to exit with an error, and returns its log from `offset`.
-    pub fn wait_refusal(&mut self, offset: usize) -> Result<String> {
-        let status = self.daemon.wait_end(START_LIMIT);
-        let (printed, _) = self.printed_since(offset);
+    pub fn wait_failed_exit(&mut self, offset: usize) -> Result<String> {
+        let status = self.daemon.wait_end(START_TIMEOUT);
+        let (printed, _) = self.log_since(offset);
         match status {
             Some(status) if !status.success() => Ok(printed),
             other => Err(Error::Unmet(format!(
@@ -277,7 +283,7 @@ impl Node {
     /// Changes the text of the configuration, and reloads it.
     pub fn reconfigure(&self, change: impl FnOnce(String) -> String) -> Result<()> {
         self.edit_configuration(change)?;
-        self.ask(&["reload"]).map(drop)
+        self.run_cli(&["reload"]).map(drop)
     }
 
     /// Changes the text of the configuration for the next start.
@@ -315,12 +321,12 @@ impl Node {
     /// Waits until the daemon answers on its control socket.
     pub fn wait_ready(&mut self) -> Result<()> {
         self.daemon.wait_listening()?;
-        let deadline = Instant::now() + START_LIMIT;
-        while let Err(error) = self.ask(&["status"]) {
+        let deadline = Instant::now() + START_TIMEOUT;
+        while let Err(error) = self.run_cli(&["status"]) {
             if Instant::now() > deadline {
                 return Err(Error::Unmet(format!("{error}\n{}", self.daemon.tail())));
             }
-            std::thread::sleep(POLL);
+            std::thread::sleep(POLL_INTERVAL);
         }
         Ok(())
     }
@@ -329,7 +335,7 @@ impl Node {
         if self.speaker.is_none() && !self.witness {
             let configuration = self.speaker_configuration()?;
             let name = format!("n{}", self.id);
-            let speaker = Speaker::start(&self.namespace, &self.common.folder, &name, &configuration)?;
+            let speaker = BgpSpeaker::start(&self.namespace, &self.common.folder, &name, &configuration)?;
             self.speaker = Some(speaker);
             self.watch = Some(self.start_watch()?);
         }
@@ -373,13 +379,13 @@ impl Node {
         self.reap()
     }
 
-    /// Injects a fault, which lasts until [`Self::cure`].
-    pub fn inflict(&self, ailment: Ailment) -> Result<()> {
-        process_faults::inflict(&self.ailments, ailment)
+    /// Injects a fault, which lasts until [`Self::clear_faults`].
+    pub fn inject_fault(&self, ailment: ProcessFault) -> Result<()> {
+        process_faults::inject(&self.ailments, ailment)
     }
 
-    pub fn cure(&self) -> Result<()> {
-        process_faults::cure(&self.ailments)
+    pub fn clear_faults(&self) -> Result<()> {
+        process_faults::clear(&self.ailments)
     }
 
     /// Starts or kills the watch process.
@@ -391,7 +397,7 @@ impl Node {
 
     /// Waits for the daemon to exit and returns its exit code, or `None` if it keeps running.
     pub fn wait_exit_code(&mut self) -> Option<i32> {
-        self.daemon.wait_end(START_LIMIT)?.code()
+        self.daemon.wait_end(START_TIMEOUT)?.code()
     }
 
     /// Deletes the data directory, to simulate a lost disk.
@@ -401,7 +407,7 @@ impl Node {
 
     /// Waits for a process that was killed.
     pub fn reap(&mut self) -> Result<()> {
-        if !self.daemon.wait_gone(END_LIMIT) {
+        if !self.daemon.wait_gone(EXIT_TIMEOUT) {
             self.daemon.kill()?;
         }
         Ok(())
@@ -470,7 +476,7 @@ impl Node {
     }
 
     /// Returns the node's log from `offset`, and the new end offset.
-    pub fn printed_since(&self, offset: usize) -> (String, usize) {
+    pub fn log_since(&self, offset: usize) -> (String, usize) {
         let mut printed = self.daemon.printed().unwrap_or_default();
         let end = printed.len();
         (printed.split_off(offset.min(end)), end)
@@ -482,7 +488,7 @@ impl Node {
     }
 
     /// Runs a `holdfast` command with `--json` and returns the parsed output.
-    pub fn ask(&self, arguments: &[&str]) -> Result<serde_json::Value> {
+    pub fn run_cli(&self, arguments: &[&str]) -> Result<serde_json::Value> {
         let mut command = std::process::Command::new(&self.common.program);
         command
             .args(arguments)
@@ -503,7 +509,7 @@ impl Node {
 
     /// The tunnels that this node owns.
     pub fn tunnels(&self) -> Result<Vec<TunnelInfo>> {
-        let value = self.ask(&["tunnels"])?;
+        let value = self.run_cli(&["tunnels"])?;
         let tunnels: Vec<TunnelInfo> =
             serde_json::from_value(value).map_err(|error| Error::Unmet(format!("tunnels: {error}")))?;
         let own = |tunnel: &TunnelInfo| tunnel.owner == 0 || tunnel.owner == u64::from(self.id);
@@ -512,7 +518,7 @@ impl Node {
 
     /// Returns all sessions in this node's table, regardless of owner.
     pub fn sessions(&self) -> Result<Vec<SessionInfo>> {
-        let value = self.ask(&["sessions"])?;
+        let value = self.run_cli(&["sessions"])?;
         serde_json::from_value(value).map_err(|error| Error::Unmet(format!("sessions: {error}")))
     }
 
@@ -522,7 +528,7 @@ impl Node {
     }
 
     /// Returns the reason why `/ready` fails, or an empty string if the node is ready.
-    pub fn unready(&self) -> Result<String> {
+    pub fn unready_reason(&self) -> Result<String> {
         let asked = self
             .namespace
             .enter(|| get(([127, 0, 0, 1], 9701).into(), "/ready"))?;
@@ -533,8 +539,8 @@ impl Node {
     }
 
     /// Returns this node's cluster status.
-    pub fn view(&self) -> Result<View> {
-        let value = self.ask(&["cluster", "status"])?;
+    pub fn cluster_view(&self) -> Result<ClusterView> {
+        let value = self.run_cli(&["cluster", "status"])?;
         serde_json::from_value(value).map_err(|error| Error::Unmet(format!("cluster status: {error}")))
     }
 }

@@ -5,20 +5,20 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::error::Result;
-use super::fixture::{EXTRA, Stage};
+use super::fixture::{ChaosFixture, SPARE_SUBSCRIBERS};
 use super::scenario_result::Spread;
-use super::topology::Bed;
+use super::topology::ChaosLab;
 use crate::load_generator::{Command, SessionState};
 
 /// Calls placed during the outage. The remaining spare subscribers are left for later steps.
-const CALLS: u32 = EXTRA / 2;
+const CALLS: u32 = SPARE_SUBSCRIBERS / 2;
 /// Length of the final check, in ping intervals.
 const PINGS: u32 = 5;
 
 /// Pings sent and answered so far, by subscriber.
 type Pings = BTreeMap<u32, (u32, u32)>;
 
-impl Stage {
+impl ChaosFixture {
     /// Injects a fault with `action`, and measures its effect for `time` while new calls arrive. A session
     /// that gets no ping replies from the core at the end is a violation. `what` describes the fault in the
     /// report.
@@ -26,10 +26,10 @@ impl Stage {
         &mut self,
         what: &str,
         time: Duration,
-        action: impl FnOnce(&mut Bed) -> Result<()>,
+        action: impl FnOnce(&mut ChaosLab) -> Result<()>,
     ) -> Result<()> {
-        self.quiet()?;
-        self.simulator.ask(&Command::Mark)?;
+        self.measure_baseline()?;
+        self.simulator.request(&Command::Mark)?;
         action(&mut self.bed)?;
         let look = self.setting.slow_interval() * PINGS;
         let rate = f64::from(CALLS) / time.as_secs_f64();
@@ -40,9 +40,9 @@ impl Stage {
         let gap = Spread::of(&since.fast_gaps_ms);
         self.note(format!("{what}: data gap {} / {} ms", gap.median, gap.longest));
         let after = self.pings()?;
-        let dark = in_the_dark(&before, &after);
+        let dark = count_blackholed(&before, &after);
         if dark > 0 {
-            self.breach(format!(
+            self.violation(format!(
                 "{what}: {dark} of {} sessions had no answer from the core in the last {} s of {}",
                 before.len(),
                 look.as_secs(),
@@ -63,7 +63,7 @@ impl Stage {
 }
 
 /// Counts the sessions that sent at least two pings since `before` and got no reply.
-fn in_the_dark(before: &Pings, after: &Pings) -> usize {
+fn count_blackholed(before: &Pings, after: &Pings) -> usize {
     let is_dark = |subscriber: &u32, (sent, answered): &(u32, u32)| {
         after
             .get(subscriber)
@@ -80,10 +80,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_pings_and_hears_nothing_is_in_the_dark() {
+    fn session_with_unanswered_pings_counts_as_blackholed() {
         let before = Pings::from([(1, (5, 5)), (2, (5, 5)), (3, (5, 5)), (4, (5, 5))]);
         // In order: answered; blackholed; only one ping sent; hung up.
         let after = Pings::from([(1, (9, 8)), (2, (9, 5)), (3, (6, 5))]);
-        assert_eq!(in_the_dark(&before, &after), 1);
+        assert_eq!(count_blackholed(&before, &after), 1);
     }
 }

@@ -14,7 +14,7 @@ pub const VARIABLE: &str = "AILMENTS";
 
 /// A fault inside a node's process. The library matches the variant names.
 #[derive(Clone, Copy, Debug)]
-pub enum Ailment {
+pub enum ProcessFault {
     /// Each sync takes 100 ms longer.
     SlowDisk,
     /// Syncs block.
@@ -43,14 +43,14 @@ pub fn compile(directory: &Path) -> Result<PathBuf> {
 }
 
 /// Activates a fault on the node that uses `directory`.
-pub fn inflict(directory: &Path, ailment: Ailment) -> Result<()> {
+pub fn inject(directory: &Path, ailment: ProcessFault) -> Result<()> {
     fs::create_dir_all(directory)?;
     File::create(directory.join(format!("{ailment:?}")))?;
     Ok(())
 }
 
 /// Clears all faults of the node that uses `directory`.
-pub fn cure(directory: &Path) -> Result<()> {
+pub fn clear(directory: &Path) -> Result<()> {
     if directory.exists() {
         fs::remove_dir_all(directory)?;
     }

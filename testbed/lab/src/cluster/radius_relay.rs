@@ -21,16 +21,16 @@ use crate::namespace::Namespace;
 const PORTS: [u16; 2] = [1812, ACCOUNTING_PORT];
 const ACCOUNTING_PORT: u16 = 1813;
 /// How often an idle relay checks the stop flag.
-const TURN_MS: u16 = 20;
+const POLL_TIMEOUT_MS: u16 = 20;
 /// Sockets towards the server, one per client socket of a node. When all are taken, the oldest is reused.
-const UPSTREAM: usize = 64;
+const UPSTREAM_SOCKETS: usize = 64;
 /// Acct-Status-Type (RFC 2866 §5.1).
 const START: u32 = 1;
 const INTERIM: u32 = 3;
 
 /// The kinds of replies that the relay can hold back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Held {
+pub enum ReplyKind {
     /// Replies to Access-Requests.
     Access,
     /// Replies to accounting Starts.
@@ -48,14 +48,14 @@ pub enum Ports {
 
 /// The kind and user name of a request.
 #[derive(Clone, Debug)]
-struct Subject {
-    held: Option<Held>,
+struct RequestInfo {
+    held: Option<ReplyKind>,
     user: String,
 }
 
 /// A reply that is being held back.
 #[derive(Debug)]
-struct Waiting {
+struct HeldReply {
     port: usize,
     to: SocketAddr,
     user: String,
@@ -65,21 +65,21 @@ struct Waiting {
 #[derive(Debug, Default)]
 struct State {
     cut_off: BTreeMap<u8, Ports>,
-    held: Option<Held>,
-    waiting: Vec<Waiting>,
+    held: Option<ReplyKind>,
+    waiting: Vec<HeldReply>,
     /// Log with one line per datagram.
     history: String,
 }
 
 /// A running RADIUS relay. Dropping it stops its thread.
 #[derive(Debug)]
-pub struct Relay {
-    shared: Arc<Shared>,
+pub struct RadiusRelay {
+    shared: Arc<RelayInner>,
     thread: Option<JoinHandle<()>>,
 }
 
 #[derive(Debug)]
-struct Shared {
+struct RelayInner {
     state: Mutex<State>,
     sockets: [UdpSocket; 2],
     stop: AtomicBool,
@@ -93,17 +93,17 @@ struct Upstream {
     socket: UdpSocket,
     from: Option<SocketAddr>,
     /// Requests by RADIUS identifier.
-    asked: BTreeMap<u8, Subject>,
+    asked: BTreeMap<u8, RequestInfo>,
 }
 
-impl Relay {
+impl RadiusRelay {
     /// Listens on `address` in `namespace`, and forwards to the server on that namespace's loopback.
     pub fn start(namespace: &Namespace, address: Ipv4Addr) -> Result<Self> {
         let open = || -> std::io::Result<_> {
             let listen = |port| UdpSocket::bind((address, port));
             let sockets = [listen(PORTS[0])?, listen(PORTS[1])?];
             let mut upstream = Vec::new();
-            for index in 0..UPSTREAM {
+            for index in 0..UPSTREAM_SOCKETS {
                 let port = index % PORTS.len();
                 let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
                 socket.connect((Ipv4Addr::LOCALHOST, PORTS[port]))?;
@@ -121,7 +121,7 @@ impl Relay {
             Ok((sockets, upstream))
         };
         let (sockets, mut upstream) = namespace.enter(open)??;
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(RelayInner {
             state: Mutex::default(),
             sockets,
             stop: AtomicBool::new(false),
@@ -131,7 +131,7 @@ impl Relay {
         let thread = std::thread::Builder::new().name("relay".into()).spawn(move || {
             let mut turn = 0;
             while !of_thread.stop.load(Ordering::Relaxed) {
-                of_thread.turn(&mut upstream, &mut turn);
+                of_thread.relay_pending(&mut upstream, &mut turn);
             }
         })?;
         Ok(Self {
@@ -141,12 +141,12 @@ impl Relay {
     }
 
     /// Starts holding back replies of this kind.
-    pub fn hold(&self, what: Held) {
+    pub fn hold(&self, what: ReplyKind) {
         self.shared.lock().held = Some(what);
     }
 
     /// Returns the users, other than canaries, whose replies to `node` are being held.
-    pub fn waiting_for(&self, node: u8) -> BTreeSet<String> {
+    pub fn held_users(&self, node: u8) -> BTreeSet<String> {
         let state = self.shared.lock();
         let there = state
             .waiting
@@ -157,11 +157,11 @@ impl Relay {
 
     /// Drops all replies from these ports to a node. The server still gets the requests, which is the harder case for
     /// the order of records.
-    pub fn cut_off(&self, node: u8, ports: Ports) {
+    pub fn drop_replies(&self, node: u8, ports: Ports) {
         self.shared.lock().cut_off.insert(node, ports);
     }
 
-    /// Undoes every [`Self::cut_off`].
+    /// Undoes every [`Self::drop_replies`].
     pub fn reconnect(&self) {
         self.shared.lock().cut_off.clear();
     }
@@ -172,7 +172,7 @@ impl Relay {
         state.held = None;
         for waiting in std::mem::take(&mut state.waiting) {
             let line = format!("released {} to {}", waiting.user, waiting.to);
-            self.shared.note(&mut state, &line);
+            self.shared.log(&mut state, &line);
             // The requesting node may be dead.
             let _ = self.shared.sockets[waiting.port].send_to(&waiting.octets, waiting.to);
         }
@@ -181,7 +181,7 @@ impl Relay {
     /// Returns a function that reports whether replies to Access-Requests are being held.
     pub fn watch_logins_held(&self) -> impl Fn() -> bool + use<> {
         let shared = self.shared.clone();
-        move || shared.lock().held == Some(Held::Access)
+        move || shared.lock().held == Some(ReplyKind::Access)
     }
 
     /// Returns the relay's log. Each line starts with the seconds since the lab started.
@@ -190,7 +190,7 @@ impl Relay {
     }
 }
 
-impl Drop for Relay {
+impl Drop for RadiusRelay {
     fn drop(&mut self) {
         self.shared.stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
@@ -199,20 +199,20 @@ impl Drop for Relay {
     }
 }
 
-impl Shared {
+impl RelayInner {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state
             .lock()
             .expect("nothing panics while the state is locked")
     }
 
-    fn note(&self, state: &mut State, line: &str) {
+    fn log(&self, state: &mut State, line: &str) {
         let at = self.begun.elapsed().as_secs_f64();
         writeln!(state.history, "{at:.3} {line}").expect("writing to a string cannot fail");
     }
 
     /// Waits for datagrams and relays all that are queued.
-    fn turn(&self, upstream: &mut [Upstream], next: &mut usize) {
+    fn relay_pending(&self, upstream: &mut [Upstream], next: &mut usize) {
         let sockets = self
             .sockets
             .iter()
@@ -221,52 +221,59 @@ impl Shared {
             .map(|socket| PollFd::new(socket.as_fd(), PollFlags::POLLIN))
             .collect();
         // The result is not needed, because all sockets are non-blocking.
-        let _ = poll(&mut ready, PollTimeout::from(TURN_MS));
+        let _ = poll(&mut ready, PollTimeout::from(POLL_TIMEOUT_MS));
         drop(ready);
         let mut buffer = [0; 4096];
         for port in 0..PORTS.len() {
             while let Ok((length, from)) = self.sockets[port].recv_from(&mut buffer) {
-                self.ask(upstream, next, port, from, &buffer[..length]);
+                self.forward_request(upstream, next, port, from, &buffer[..length]);
             }
         }
         for upstream in upstream {
             while let Ok(length) = upstream.socket.recv(&mut buffer) {
-                self.answer(upstream, &buffer[..length]);
+                self.forward_reply(upstream, &buffer[..length]);
             }
         }
     }
 
-    fn ask(&self, upstream: &mut [Upstream], next: &mut usize, port: usize, from: SocketAddr, octets: &[u8]) {
+    fn forward_request(
+        &self,
+        upstream: &mut [Upstream],
+        next: &mut usize,
+        port: usize,
+        from: SocketAddr,
+        octets: &[u8],
+    ) {
         let Ok(packet) = Packet::parse(octets) else {
             let line = format!("what is no packet from {from}");
-            return self.note(&mut self.lock(), &line);
+            return self.log(&mut self.lock(), &line);
         };
         let known = upstream
             .iter()
             .position(|upstream| upstream.port == port && upstream.from == Some(from));
         let index = known.unwrap_or_else(|| {
             *next += 1;
-            (*next * PORTS.len() + port) % UPSTREAM
+            (*next * PORTS.len() + port) % UPSTREAM_SOCKETS
         });
         let upstream = &mut upstream[index];
         if upstream.from != Some(from) {
             upstream.from = Some(from);
             upstream.asked.clear();
         }
-        let subject = subject(&packet);
+        let subject = request_info(&packet);
         let line = format!(
             "{from} id {} asks: {:?} of {:?}",
             packet.id(),
             subject.held,
             subject.user
         );
-        self.note(&mut self.lock(), &line);
+        self.log(&mut self.lock(), &line);
         upstream.asked.insert(packet.id(), subject);
         // Sending fails if the server is dead. The node detects that by a timeout.
         let _ = upstream.socket.send(octets);
     }
 
-    fn answer(&self, upstream: &Upstream, octets: &[u8]) {
+    fn forward_reply(&self, upstream: &Upstream, octets: &[u8]) {
         let (Some(to), Some(id)) = (upstream.from, octets.get(1)) else {
             return;
         };
@@ -276,7 +283,7 @@ impl Shared {
         let mut state = self.lock();
         let cut_off = node_of(to).and_then(|node| state.cut_off.get(&node));
         if cut_off.is_some_and(|ports| *ports == Ports::Both || PORTS[upstream.port] == ACCOUNTING_PORT) {
-            return self.note(&mut state, &format!("{to} id {id}: the answer is dropped"));
+            return self.log(&mut state, &format!("{to} id {id}: the answer is dropped"));
         }
         let is_held = state.held.is_some() && subject.held == state.held;
         let word = if is_held { "waits" } else { "passes" };
@@ -284,9 +291,9 @@ impl Shared {
             "{to} id {id}: the answer {} for {:?} {word}",
             octets[0], subject.user
         );
-        self.note(&mut state, &line);
+        self.log(&mut state, &line);
         if is_held {
-            state.waiting.push(Waiting {
+            state.waiting.push(HeldReply {
                 port: upstream.port,
                 to,
                 user: subject.user.clone(),
@@ -298,20 +305,20 @@ impl Shared {
     }
 }
 
-fn subject(packet: &Packet<'_>) -> Subject {
+fn request_info(packet: &Packet<'_>) -> RequestInfo {
     let status = packet
         .first(attribute::ACCT_STATUS_TYPE)
         .and_then(|status| status.u32().ok());
     let held = match (packet.code(), status) {
-        (Code::ACCESS_REQUEST, _) => Some(Held::Access),
-        (_, Some(START)) => Some(Held::Start),
-        (_, Some(INTERIM)) => Some(Held::Interim),
+        (Code::ACCESS_REQUEST, _) => Some(ReplyKind::Access),
+        (_, Some(START)) => Some(ReplyKind::Start),
+        (_, Some(INTERIM)) => Some(ReplyKind::Interim),
         _ => None,
     };
     let user = packet
         .first(attribute::USER_NAME)
         .map(|user| String::from_utf8_lossy(user.value).into_owned());
-    Subject {
+    RequestInfo {
         held,
         user: user.unwrap_or_default(),
     }

@@ -41,7 +41,7 @@ impl RealClient {
     ) -> Result<Self> {
         // Clean up after a previous client that was disturbed.
         let _ = lac.ip(&format!("link del {TAP}"));
-        let _ = Self::set_heard(lac, true);
+        let _ = Self::set_upstream_enabled(lac, true);
         let _ = fs::remove_dir_all(folder.join("guest"));
         lac.ip(&format!("tuntap add {TAP} mode tap"))?;
         lac.ip(&format!("addr add {GATEWAY}/24 dev {TAP}"))?;
@@ -97,14 +97,14 @@ impl RealClient {
     }
 
     /// Blackholes all packets from the client (`heard` is false), or lets them through again.
-    pub fn set_heard(lac: &Namespace, heard: bool) -> Result<()> {
+    pub fn set_upstream_enabled(lac: &Namespace, heard: bool) -> Result<()> {
         let order = if heard { "del" } else { "add" };
         lac.ip(&format!("rule {order} from {ADDRESS} blackhole"))?;
         Ok(())
     }
 
     /// Adds an address that represents a host on the client's LAN.
-    pub fn put_behind(&self, host: Ipv4Addr) -> Result<()> {
+    pub fn add_lan_host(&self, host: Ipv4Addr) -> Result<()> {
         self.guest.check(&format!("ip addr add {host}/32 dev lo"))?;
         Ok(())
     }

@@ -3,22 +3,22 @@
 
 use std::path::{Path, PathBuf};
 
-use super::bgp_speaker::{self, Speaker};
+use super::bgp_speaker::{self, BgpSpeaker};
 use super::error::{Error, Result};
 use crate::frr::Frr;
 use crate::namespace::Namespace;
 
 /// The router setup of a lab.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Routers {
-    pub program: Program,
+pub struct RouterSetup {
+    pub program: RoutingDaemon,
     /// Whether the routers have no direct link. Each then announces only its own side to the nodes.
     pub apart: bool,
 }
 
 /// The routing daemon on the routers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
-pub enum Program {
+pub enum RoutingDaemon {
     #[default]
     Bird,
     Frr,
@@ -26,7 +26,7 @@ pub enum Program {
 
 /// Parameters of one router's configuration.
 #[derive(Clone, Copy, Debug)]
-pub struct Side {
+pub struct RouterParams {
     /// 1: towards the LACs; 2: towards the core.
     pub number: u8,
     pub apart: bool,
@@ -39,21 +39,26 @@ pub struct Side {
 #[derive(Debug)]
 pub struct Router {
     process: Option<Process>,
-    program: Program,
-    side: Side,
+    program: RoutingDaemon,
+    side: RouterParams,
     folder: PathBuf,
     pub namespace: Namespace,
 }
 
 #[derive(Debug)]
 enum Process {
-    Bird(Speaker),
+    Bird(BgpSpeaker),
     Frr(Frr),
 }
 
 impl Router {
     /// Starts the router, with its files in `folder`.
-    pub fn start(namespace: Namespace, program: Program, side: Side, folder: &Path) -> Result<Self> {
+    pub fn start(
+        namespace: Namespace,
+        program: RoutingDaemon,
+        side: RouterParams,
+        folder: &Path,
+    ) -> Result<Self> {
         let mut router = Self {
             process: None,
             program,
@@ -77,13 +82,13 @@ impl Router {
         }
         let name = format!("r{}", self.side.number);
         self.process = Some(match self.program {
-            Program::Bird => {
-                let configuration = bgp_speaker::router(&self.side);
-                let speaker = Speaker::start(&self.namespace, &self.folder, &name, &configuration)?;
+            RoutingDaemon::Bird => {
+                let configuration = bgp_speaker::bird_router_config(&self.side);
+                let speaker = BgpSpeaker::start(&self.namespace, &self.folder, &name, &configuration)?;
                 Process::Bird(speaker)
             }
-            Program::Frr => {
-                let configuration = bgp_speaker::router_of_frr(&self.side);
+            RoutingDaemon::Frr => {
+                let configuration = bgp_speaker::frr_router_config(&self.side);
                 let folder = self.folder.join(&name);
                 Process::Frr(Frr::start(&self.namespace, &folder, &configuration)?)
             }
@@ -96,7 +101,7 @@ impl Router {
         match &mut self.process {
             None => "it does not run".into(),
             Some(Process::Bird(speaker)) => speaker
-                .ask(&["show", "protocols"])
+                .birdc(&["show", "protocols"])
                 .unwrap_or_else(|error| error.to_string()),
             Some(Process::Frr(frr)) => frr.log(),
         }

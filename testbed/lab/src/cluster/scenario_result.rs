@@ -10,7 +10,7 @@ use crate::load_generator::SinceMark;
 
 /// The outcome of one scenario.
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct Verdict {
+pub struct ScenarioResult {
     pub scenario: String,
     pub seed: u64,
     pub nodes: usize,
@@ -33,7 +33,7 @@ pub struct Verdict {
     /// Site-to-site tunnels that renegotiated PPP.
     pub lines_renegotiated: u64,
     /// Whether the real client was disturbed. `None` without a real client.
-    pub real_client: Option<RealClientSaw>,
+    pub real_client: Option<ClientDisturbance>,
     /// Each fast-pinging session's longest time without a reply.
     pub data_gap_ms: Spread,
     /// Like `data_gap_ms`, but before the fault. It shows the machine's own jitter.
@@ -64,7 +64,7 @@ pub struct Verdict {
 /// Whether xl2tpd and pppd in the guest noticed a disturbance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum RealClientSaw {
+pub enum ClientDisturbance {
     Nothing,
     Something,
 }
@@ -121,7 +121,7 @@ fn missing(times: &[Option<f64>]) -> u64 {
     times.iter().filter(|time| time.is_none()).count() as u64
 }
 
-impl Verdict {
+impl ScenarioResult {
     pub fn set_times(&mut self, times: &Times) {
         self.data_gap_ms = Spread::of(&times.data);
         self.quiet_gap_ms = Spread::of(&times.quiet);
@@ -140,7 +140,7 @@ impl Verdict {
 
     /// Describes each violation.
     pub fn violations(&self) -> Vec<String> {
-        let disturbed = u64::from(self.real_client == Some(RealClientSaw::Something));
+        let disturbed = u64::from(self.real_client == Some(ClientDisturbance::Something));
         let counts = [
             (self.sessions_lost, "established sessions lost"),
             (self.sessions_renegotiated, "sessions renegotiated"),
@@ -163,7 +163,7 @@ impl Verdict {
     }
 }
 
-impl fmt::Display for Verdict {
+impl fmt::Display for ScenarioResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let word = if self.passed() { "ok  " } else { "FAIL" };
         write!(
@@ -186,7 +186,7 @@ impl fmt::Display for Verdict {
             self.new_calls_ms.median,
             self.new_calls_ms.longest
         )?;
-        if self.real_client == Some(RealClientSaw::Nothing) {
+        if self.real_client == Some(ClientDisturbance::Nothing) {
             write!(f, "; the real client noticed nothing")?;
         }
         write!(f, "; {:.0} s, seed {}", self.seconds, self.seed)?;
@@ -221,18 +221,18 @@ pub struct Summary<'a> {
     /// The longest of all scenarios.
     pub longest_data_gap_ms: f64,
     pub longest_control_gap_ms: f64,
-    pub scenarios: &'a [Verdict],
+    pub scenarios: &'a [ScenarioResult],
 }
 
 impl<'a> Summary<'a> {
-    pub fn of(scenarios: &'a [Verdict]) -> Self {
-        let sum = |count: fn(&Verdict) -> u64| scenarios.iter().map(count).sum();
-        let longest = |gap: fn(&Verdict) -> Spread| {
+    pub fn of(scenarios: &'a [ScenarioResult]) -> Self {
+        let sum = |count: fn(&ScenarioResult) -> u64| scenarios.iter().map(count).sum();
+        let longest = |gap: fn(&ScenarioResult) -> Spread| {
             let gaps = scenarios.iter().map(gap).map(|gap| gap.longest);
             gaps.fold(0.0, f64::max)
         };
         Self {
-            passed: scenarios.iter().all(Verdict::passed),
+            passed: scenarios.iter().all(ScenarioResult::passed),
             sessions_lost: sum(|verdict| verdict.sessions_lost),
             sessions_renegotiated: sum(|verdict| verdict.sessions_renegotiated),
             control_channels_stuck: sum(|verdict| verdict.control_channels_stuck),
@@ -245,7 +245,7 @@ impl<'a> Summary<'a> {
 }
 
 /// Formats a table with one line per scenario.
-pub fn table(scenarios: &[Verdict]) -> String {
+pub fn table(scenarios: &[ScenarioResult]) -> String {
     let mut text = format!(
         "{:<18} {:>5} {:>6} {:>5} {:>5}  {:>15}  {:>15}  {:>15}\n",
         "", "lost", "reneg.", "stuck", "dupl.", "data gap ms", "control gap ms", "new calls ms"
@@ -273,9 +273,9 @@ mod tests {
 
     #[test]
     fn one_lost_session_is_a_violation_and_a_failed_call_is_not() {
-        let mut verdict = Verdict {
+        let mut verdict = ScenarioResult {
             calls_failed: 3,
-            ..Verdict::default()
+            ..ScenarioResult::default()
         };
         assert!(verdict.passed());
         verdict.sessions_lost = 1;

@@ -14,12 +14,12 @@ use crate::node_api;
 use crate::node_config::{NodeUnderTest, Settings};
 
 /// Enough that every node owns some.
-const LINES: usize = 12;
+const SITE_COUNT: usize = 12;
 /// Listen address of the remote LNS.
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 10, 3, 1);
 /// The remote LNS is declared dead after 40 s, and a lost site is redialled within a minute.
-const UP_LIMIT: Duration = Duration::from_secs(110);
-const POLL: Duration = Duration::from_millis(50);
+const SITES_UP_TIMEOUT: Duration = Duration::from_secs(110);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Returns the nodes' `[[site]]` sections.
 pub fn sections() -> String {
@@ -33,18 +33,18 @@ pub fn sections() -> String {
             "[[site]]\nname = \"line{number}\"\nendpoints = [\"{ADDRESS}\"]\nuser = \"line{number}\"\npassword = \"line\"\nmppe = \"optional\"\n{keys}\n"
         )
     };
-    (1..=LINES).map(line).collect()
+    (1..=SITE_COUNT).map(line).collect()
 }
 
 /// The remote LNS of all site-to-site tunnels.
 #[derive(Debug)]
-pub struct FarEnd {
+pub struct RemoteLns {
     node: NodeUnderTest,
     /// The remote LNS's tunnel and session IDs, and its renegotiation count, at the start of the scenario.
     before: (BTreeSet<(u16, u16)>, u64),
 }
 
-impl FarEnd {
+impl RemoteLns {
     /// Starts the remote LNS in the LAC namespace. The sites use MPPE or L2TPv3 if `lac_keys` enables it.
     pub fn start(program: &Path, lac: &Namespace, lac_keys: &'static str) -> Result<Self> {
         lac.ip(&format!("addr add {ADDRESS}/32 dev lo"))?;
@@ -54,7 +54,7 @@ impl FarEnd {
             listen: Some((ADDRESS, 1701).into()),
             pool: "100.120.0.0/16",
             lac: lac_keys,
-            sections: (1..=LINES).map(user).collect(),
+            sections: (1..=SITE_COUNT).map(user).collect(),
             launcher: lac.launcher(),
             ..Settings::default()
         };
@@ -88,21 +88,21 @@ impl FarEnd {
     /// previous scenario began, because a dead tunnel is detected late.
     pub fn begin(&mut self) -> Result<u64> {
         let (lost, _) = self.disturbed()?;
-        let deadline = Instant::now() + UP_LIMIT;
+        let deadline = Instant::now() + SITES_UP_TIMEOUT;
         loop {
             let ids = self.ids()?;
-            if ids.len() == LINES {
+            if ids.len() == SITE_COUNT {
                 self.before = (ids, self.renegotiations()?);
                 return Ok(lost);
             }
             if Instant::now() > deadline {
                 let log = self.node.daemon.tail();
                 return Err(Error::Unmet(format!(
-                    "{} of {LINES} lines are up\n{log}",
+                    "{} of {SITE_COUNT} lines are up\n{log}",
                     ids.len()
                 )));
             }
-            std::thread::sleep(POLL);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 

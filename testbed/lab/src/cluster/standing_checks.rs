@@ -22,22 +22,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use holdfast_management::api::{Reply, Request, Subject, TunnelInfo};
+use holdfast_management::api::{Reply, Request, SeriesSubject, TunnelInfo};
 
 use self::billing::Balance;
 use self::canaries::Canaries;
-use self::service_checks::{Holdings, LOGIN_LIMIT};
+use self::service_checks::{LOGIN_LIMIT, NodeResources};
 use super::error::{Error, Result};
 use super::node::Node;
-use super::topology::{Bed, FIRST_LAC, LACS};
+use super::topology::{ChaosLab, FIRST_LAC, LACS};
 use crate::load_generator::{Command, Simulator};
 use crate::node_api;
 
 pub use self::canaries::CANARY;
-pub use self::recorder::{Faults, Recorder};
+pub use self::recorder::{FaultRegistry, Recorder};
 
 /// Covers the longest pause between two attempts to deliver a record, and a tunnel's retransmissions.
-const CLEANUP_LIMIT: Duration = Duration::from_secs(75);
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(75);
 const POLL: Duration = Duration::from_millis(500);
 /// The longest period that a graph shows at full resolution.
 const GRAPH_SECONDS: u64 = 24 * 3600;
@@ -49,7 +49,8 @@ const LISTED_MAX: usize = 6;
 /// The checks of one scenario.
 #[derive(Debug)]
 pub struct Checks {
-    /// A closed tunnel is kept for 31 seconds to acknowledge retransmissions (RFC 2661 §5.7). Short scenarios do not wait.
+    /// A closed tunnel is kept for 31 seconds to acknowledge retransmissions (RFC 2661 §5.7). Short scenarios
+    /// do not wait.
     pub waits_for_closed_tunnels: bool,
     canaries: Canaries,
     /// The Acct-Session-Ids whose Stop has been checked.
@@ -61,9 +62,9 @@ pub struct Checks {
 }
 
 impl Checks {
-    pub fn begin(bed: &Bed) -> Result<Self> {
+    pub fn begin(bed: &ChaosLab) -> Result<Self> {
         let (origin, records) = (bed.recorder()?.origin, bed.radius()?.accounting());
-        let earlier = billing::of(&records)
+        let earlier = billing::by_session(&records)
             .into_iter()
             .filter(|(_, bill)| bill.record("Stop").is_some());
         Ok(Self {
@@ -77,7 +78,7 @@ impl Checks {
     }
 
     /// The violations of checks 1 to 3 since the last call.
-    pub fn review(&mut self, bed: &Bed) -> Result<Vec<String>> {
+    pub fn review(&mut self, bed: &ChaosLab) -> Result<Vec<String>> {
         Ok([
             self.check_bills(bed)?,
             self.check_logins(bed)?,
@@ -87,18 +88,18 @@ impl Checks {
     }
 
     /// Closes the tunnels of the canaries and of `simulator`, and returns the remaining violations of all checks.
-    pub fn finish(&mut self, bed: &Bed, simulator: &mut Simulator) -> Result<Vec<String>> {
+    pub fn finish(&mut self, bed: &ChaosLab, simulator: &mut Simulator) -> Result<Vec<String>> {
         let mut lacs = self.canaries.stop()?;
         let mut found = self.review(bed)?;
-        lacs.ask(&Command::Close)?;
-        simulator.ask(&Command::Close)?;
+        lacs.request(&Command::Close)?;
+        simulator.request(&Command::Close)?;
         found.extend(wait_until_empty(|| {
             leftovers(bed, self.waits_for_closed_tunnels)
         })?);
         found.extend(self.check_bills(bed)?);
         let (report, records) = (lacs.report()?, bed.radius()?.accounting());
         let recording = bed.recorder()?.recording();
-        let own = billing::of(&records)
+        let own = billing::by_session(&records)
             .into_values()
             .filter(|bill| bill.user().starts_with(&self.canaries.prefix));
         let metered = own.filter(|bill| {
@@ -135,9 +136,9 @@ impl Checks {
         )
     }
 
-    fn check_bills(&mut self, bed: &Bed) -> Result<Vec<String>> {
+    fn check_bills(&mut self, bed: &ChaosLab) -> Result<Vec<String>> {
         let (records, mut found) = (bed.radius()?.accounting(), Vec::new());
-        for (id, bill) in billing::of(&records) {
+        for (id, bill) in billing::by_session(&records) {
             let Some(stop) = bill.record("Stop").filter(|_| self.checked.insert(id.to_owned())) else {
                 continue;
             };
@@ -154,10 +155,10 @@ impl Checks {
                     .map(|what| format!("session {id} of {}, ended {ended}: {what}", bill.user())),
             );
         }
-        Ok(listed("bills", found))
+        Ok(format_violations("bills", found))
     }
 
-    fn check_logins(&mut self, bed: &Bed) -> Result<Vec<String>> {
+    fn check_logins(&mut self, bed: &ChaosLab) -> Result<Vec<String>> {
         let (timeline, mut found) = (bed.recorder()?.recording().timeline.clone(), Vec::new());
         for (subscriber, wait) in self.canaries.logins.try_iter() {
             let delay = service_checks::login_delay(&wait, &timeline);
@@ -167,20 +168,20 @@ impl Checks {
                 found.push(format!("{prefix}{subscriber} could not log in during {wait:.0?}, for {delay:.0?} with a quorum and RADIUS"));
             }
         }
-        Ok(listed("logins", found))
+        Ok(format_violations("logins", found))
     }
 
-    fn check_graphs(&mut self, bed: &Bed) -> Result<Vec<String>> {
+    fn check_graphs(&mut self, bed: &ChaosLab) -> Result<Vec<String>> {
         let node = running(bed)
             .next()
             .ok_or_else(|| Error::Unmet("no node runs".into()))?;
         let mut found = Vec::new();
         for user in self.canaries.steady_users() {
-            let of = Subject::Line {
+            let of = SeriesSubject::Line {
                 user: user.clone(),
                 line: None,
             };
-            let replies = node_api::ask(
+            let replies = node_api::send_request(
                 &node.socket(),
                 Request::Series {
                     of,
@@ -200,44 +201,48 @@ impl Checks {
                     .map(|what| format!("{user} answered every probe, but {what}")),
             );
         }
-        Ok(listed("graphs", found))
+        Ok(format_violations("graphs", found))
     }
 }
 
-fn leftovers(bed: &Bed, with_closed_tunnels: bool) -> Result<Vec<String>> {
+fn leftovers(bed: &ChaosLab, with_closed_tunnels: bool) -> Result<Vec<String>> {
     let (mut found, mut online) = (Vec::new(), BTreeSet::new());
     for node in running(bed) {
         let socket = node.socket();
         let mut tunnels = node_api::tunnels(&socket)?;
         tunnels.retain(|tunnel| with_closed_tunnels || tunnel.state != "closed");
-        let held = Holdings {
+        let held = NodeResources {
             tunnels,
             sessions: node_api::sessions(&socket)?,
             status: node_api::status(&socket)?,
         };
         found.extend(
-            service_checks::leftovers(&held, has_left)
+            service_checks::leftovers(&held, must_be_closed)
                 .iter()
                 .map(|what| format!("node {} still has {what}", node.id)),
         );
         online.extend(held.sessions.into_iter().map(|session| session.acct_session_id));
     }
     let records = bed.radius()?.accounting();
-    let open = billing::of(&records)
+    let open = billing::by_session(&records)
         .into_iter()
         .filter(|(id, bill)| bill.record("Stop").is_none() && !online.contains(*id));
     let open = open.map(|(id, bill)| format!("session {id} of {} has no Stop", bill.user()));
-    Ok([listed("leftovers", found), listed("bills", open.collect())].concat())
+    Ok([
+        format_violations("leftovers", found),
+        format_violations("bills", open.collect()),
+    ]
+    .concat())
 }
 
 /// Whether a tunnel belongs to a LAC that must have closed it by the end of [`Checks::finish`].
-fn has_left(tunnel: &TunnelInfo) -> bool {
-    is_among(tunnel, FIRST_LAC, LACS + FURTHER_LACS) || is_of_canary(tunnel)
+fn must_be_closed(tunnel: &TunnelInfo) -> bool {
+    is_among(tunnel, FIRST_LAC, LACS + FURTHER_LACS) || is_canary_tunnel(tunnel)
 }
 
 /// Whether a tunnel belongs to the canaries. Matches by address, because L2TPv3 LACs use different host
 /// names.
-pub fn is_of_canary(tunnel: &TunnelInfo) -> bool {
+pub fn is_canary_tunnel(tunnel: &TunnelInfo) -> bool {
     is_among(tunnel, canaries::FIRST_LAC, canaries::LACS)
 }
 
@@ -250,12 +255,12 @@ fn is_among(tunnel: &TunnelInfo, first: Ipv4Addr, count: u16) -> bool {
     address.is_some_and(|it| it.to_bits().wrapping_sub(first.to_bits()) < count.into())
 }
 
-fn running(bed: &Bed) -> impl Iterator<Item = &Node> {
+fn running(bed: &ChaosLab) -> impl Iterator<Item = &Node> {
     bed.nodes.values().filter(|node| node.pid().is_some())
 }
 
 fn wait_until_empty(find: impl Fn() -> Result<Vec<String>>) -> Result<Vec<String>> {
-    let deadline = Instant::now() + CLEANUP_LIMIT;
+    let deadline = Instant::now() + CLEANUP_TIMEOUT;
     loop {
         std::thread::sleep(POLL);
         let found = find();
@@ -265,7 +270,7 @@ fn wait_until_empty(find: impl Fn() -> Result<Vec<String>>) -> Result<Vec<String
     }
 }
 
-fn listed(check: &str, mut found: Vec<String>) -> Vec<String> {
+fn format_violations(check: &str, mut found: Vec<String>) -> Vec<String> {
     let more = found.len().saturating_sub(LISTED_MAX);
     found.truncate(LISTED_MAX);
     found.extend((more > 0).then(|| format!("{more} more violations")));

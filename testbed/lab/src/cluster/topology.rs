@@ -9,7 +9,7 @@
 //! ```
 //!
 //! BIRD with BFD runs on the routers and on each node. Both routers use ECMP over all nodes that announce
-//! routes. Optionally, the routers run FRR or have no direct link ([`Routers`]).
+//! routes. Optionally, the routers run FRR or have no direct link ([`RouterSetup`]).
 
 mod foreign_node;
 mod network;
@@ -21,16 +21,16 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use self::foreign_node::Outside;
-use self::network::{connect, host, join, prepare_ipv6};
+use self::foreign_node::OutsiderHost;
+use self::network::{connect, host, link_routers, prepare_ipv6};
 use super::error::{Error, Result};
 use super::features::{ipsec, l2tpv3, mppe, radius};
 use super::mesh::{self, Mesh};
-use super::node::{Common, Node, View, lac_keys};
-use super::radius_relay::Relay;
-use super::router::{Router, Routers, Side};
-use super::site_tunnels::{self, FarEnd};
-use super::standing_checks::{Faults, Recorder};
+use super::node::{ClusterView, Node, NodeTemplate, lac_keys};
+use super::radius_relay::RadiusRelay;
+use super::router::{Router, RouterParams, RouterSetup};
+use super::site_tunnels::{self, RemoteLns};
+use super::standing_checks::{FaultRegistry, Recorder};
 use super::{firewall, membership, next_lns, process_faults};
 use crate::freeradius::FreeRadius;
 use crate::load_generator::Plan;
@@ -51,8 +51,8 @@ pub const LACS: u16 = 10;
 /// The highest node ID that has a certificate.
 pub const LAST_NODE: u8 = 9;
 /// Timeout for routes and group ownership to converge.
-const ROUTES_LIMIT: Duration = Duration::from_secs(20);
-const POLL: Duration = Duration::from_millis(10);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Configuration of a chaos lab.
 #[derive(Clone, Debug, Default)]
@@ -88,56 +88,56 @@ pub struct Settings {
 
 /// The running lab. Dropping it removes everything, in the order of the fields.
 #[derive(Debug)]
-pub struct Bed {
+pub struct ChaosLab {
     /// Records data for the standing checks. Present only with RADIUS.
     recorder: Option<Recorder>,
-    pub faults: Faults,
+    pub faults: FaultRegistry,
     pub nodes: BTreeMap<u8, Node>,
     /// Router 1 faces the LACs, and router 2 faces the core.
     routers: [Router; 2],
     apart: bool,
     pub mesh: Mesh,
     /// The remote LNS of the nodes' site-to-site tunnels.
-    pub far_end: Option<FarEnd>,
+    pub far_end: Option<RemoteLns>,
     /// A non-member host on the cluster network, created on first use.
-    outside: Option<Outside>,
+    outside: Option<OutsiderHost>,
     pub lac: Namespace,
     /// The RADIUS server and the relay in front of it.
-    radius: Option<(FreeRadius, Relay)>,
+    radius: Option<(FreeRadius, RadiusRelay)>,
     /// The next LNS for tunnel switching.
     _next_lns: Option<NodeUnderTest>,
     pub core: Namespace,
-    common: Common,
+    common: NodeTemplate,
     next_program: Option<PathBuf>,
     /// The cluster sections of each node that has a certificate, listing all such nodes as members.
     sections: BTreeMap<u8, String>,
-    folder: Folder,
+    folder: ScratchDir,
 }
 
 /// A directory that is removed on drop.
 #[derive(Debug)]
-struct Folder(PathBuf);
+struct ScratchDir(PathBuf);
 
-impl Drop for Folder {
+impl Drop for ScratchDir {
     fn drop(&mut self) {
         // The next run removes any leftovers.
         let _ = fs::remove_dir_all(&self.0);
     }
 }
 
-impl Bed {
+impl ChaosLab {
     /// Builds everything and starts the nodes.
     pub fn build(settings: &Settings) -> Result<Self> {
-        Self::build_between(settings, Routers::default())
+        Self::build_with_routers(settings, RouterSetup::default())
     }
 
     /// Like [`Self::build`], with a custom router setup.
-    pub fn build_between(settings: &Settings, routers: Routers) -> Result<Self> {
+    pub fn build_with_routers(settings: &Settings, routers: RouterSetup) -> Result<Self> {
         let [lac, r1, r2, core] = ["lac", "r1", "r2", "core"].map(host);
         let (lac, r1, r2, core) = (lac?, r1?, r2?, core?);
         connect(&lac, &r1, &r2, &core)?;
         if !routers.apart {
-            join(&r1, &r2)?;
+            link_routers(&r1, &r2)?;
         }
         let folder = std::env::temp_dir().join(lac.name());
         fs::create_dir_all(&folder)?;
@@ -150,7 +150,7 @@ impl Bed {
                 // A node may send RADIUS requests from its LAC-side address.
                 r2.ip("route add 10.1.0.0/16 via 10.30.0.1")?;
                 let server = FreeRadius::start_with_database(&core, &radius::users(), &radius::leases())?;
-                Some((server, Relay::start(&core, CORE)?))
+                Some((server, RadiusRelay::start(&core, CORE)?))
             }
             false => None,
         };
@@ -163,7 +163,7 @@ impl Bed {
             false => None,
         };
         let far_end = match settings.lines {
-            true => Some(FarEnd::start(
+            true => Some(RemoteLns::start(
                 &settings.program,
                 &lac,
                 lac_keys(settings.mppe, settings.l2tpv3.is_some()),
@@ -171,7 +171,7 @@ impl Bed {
             false => None,
         };
         let start = |namespace, number| {
-            let side = Side {
+            let side = RouterParams {
                 number,
                 apart: routers.apart,
                 bfd_ms: settings.bfd_ms,
@@ -179,7 +179,7 @@ impl Bed {
             };
             Router::start(namespace, routers.program, side, &folder)
         };
-        let faults = Faults::default();
+        let faults = FaultRegistry::default();
         let mut bed = Self {
             recorder: None,
             faults: faults.clone(),
@@ -193,7 +193,7 @@ impl Bed {
             radius,
             _next_lns: next_lns,
             core,
-            common: Common {
+            common: NodeTemplate {
                 faults,
                 program: settings.program.clone(),
                 folder: folder.clone(),
@@ -218,7 +218,7 @@ impl Bed {
             },
             next_program: settings.next_program.clone(),
             sections: BTreeMap::new(),
-            folder: Folder(folder),
+            folder: ScratchDir(folder),
         };
         bed.start_nodes(settings)?;
         Ok(bed)
@@ -234,7 +234,7 @@ impl Bed {
         if ids.len() > 1 {
             let certified = (1..=LAST_NODE).map(|id| (id, mesh::address(id)));
             let certified = certified.collect();
-            let Common { program, folder, .. } = &self.common;
+            let NodeTemplate { program, folder, .. } = &self.common;
             self.sections =
                 membership::sections(program, &folder.join("cluster"), &certified, witness.as_slice())?;
         }
@@ -249,18 +249,21 @@ impl Bed {
             node.wait_ready()?;
         }
         self.wait_routes()?;
-        self.wait_shares()
+        self.wait_balanced()
     }
 
     /// Waits until the groups of a new cluster are evenly distributed, so that no rebalancing happens during
     /// a scenario.
-    fn wait_shares(&self) -> Result<()> {
-        let deadline = Instant::now() + ROUTES_LIMIT;
-        while self.nodes.len() > 1 && !self.view()?.has_even_shares() {
+    fn wait_balanced(&self) -> Result<()> {
+        let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
+        while self.nodes.len() > 1 && !self.cluster_view()?.is_balanced() {
             if Instant::now() > deadline {
-                return Err(Error::Unmet(format!("the shares are uneven: {:?}", self.view()?)));
+                return Err(Error::Unmet(format!(
+                    "the shares are uneven: {:?}",
+                    self.cluster_view()?
+                )));
             }
-            std::thread::sleep(POLL);
+            std::thread::sleep(POLL_INTERVAL);
         }
         Ok(())
     }
@@ -279,7 +282,7 @@ impl Bed {
     }
 
     /// Starts a node that is not yet a member. It waits to be added.
-    pub fn start_newcomer(&mut self, id: u8, members: &[u8]) -> Result<()> {
+    pub fn start_joining_node(&mut self, id: u8, members: &[u8]) -> Result<()> {
         let sections = self.sections_of(id, members, true);
         self.add_node(id, &sections, false)?;
         self.node(id)?.spawn()
@@ -318,7 +321,7 @@ impl Bed {
     }
 
     /// Returns the relay between the nodes and FreeRADIUS.
-    pub fn relay(&self) -> Result<&Relay> {
+    pub fn relay(&self) -> Result<&RadiusRelay> {
         let none = || Error::Unmet("there is no FreeRADIUS here".into());
         self.radius.as_ref().map(|(_, relay)| relay).ok_or_else(none)
     }
@@ -329,11 +332,11 @@ impl Bed {
     }
 
     /// Writes the logs of FreeRADIUS and the relay next to the nodes' logs, for debugging.
-    pub fn write_down_radius(&self) -> Result<()> {
+    pub fn save_radius_logs(&self) -> Result<()> {
         if let Some((server, relay)) = &self.radius {
-            fs::write(self.folder().join("radius-requests"), server.requests())?;
-            fs::write(self.folder().join("radius-records"), server.records())?;
-            fs::write(self.folder().join("radius-relay"), relay.history())?;
+            fs::write(self.directory().join("radius-requests"), server.requests())?;
+            fs::write(self.directory().join("radius-records"), server.records())?;
+            fs::write(self.directory().join("radius-relay"), relay.history())?;
         }
         Ok(())
     }
@@ -357,7 +360,7 @@ impl Bed {
     }
 
     /// Returns the directory with the logs and data.
-    pub fn folder(&self) -> &Path {
+    pub fn directory(&self) -> &Path {
         &self.folder.0
     }
 
@@ -368,14 +371,14 @@ impl Bed {
 
     /// Returns the current end offset of each node's log.
     pub fn log_ends(&self) -> Vec<usize> {
-        self.nodes.values().map(|node| node.printed_since(0).1).collect()
+        self.nodes.values().map(|node| node.log_since(0).1).collect()
     }
 
     /// Returns a message for each node that has withdrawn its routes since [`Self::log_ends`]. A killed
     /// process logs no withdrawal.
     pub fn withdrawals(&self, log_ends: Vec<usize>) -> Vec<String> {
         let withdrew = self.nodes.values().zip(log_ends).filter(|(node, end)| {
-            let (printed, _) = node.printed_since(*end);
+            let (printed, _) = node.log_since(*end);
             printed.contains("has been silent") || printed.contains("withdrawn")
         });
         withdrew
@@ -384,10 +387,10 @@ impl Bed {
     }
 
     /// Sums the counters with matching names over all nodes.
-    pub fn counted(&self, is_wanted: impl Fn(&str) -> bool) -> Result<u64> {
+    pub fn sum_counters(&self, is_wanted: impl Fn(&str) -> bool) -> Result<u64> {
         let mut sum = 0;
         for node in self.nodes.values() {
-            let status = node.ask(&["status", "--counters"])?;
+            let status = node.run_cli(&["status", "--counters"])?;
             let counters = status["counters"].as_array();
             let counters = counters.ok_or_else(|| Error::Unmet("status shows no counters".into()))?;
             let wanted = counters
@@ -399,10 +402,10 @@ impl Bed {
     }
 
     /// Returns the cluster status from the first node that answers.
-    pub fn view(&self) -> Result<View> {
+    pub fn cluster_view(&self) -> Result<ClusterView> {
         let mut first = None;
         for node in self.nodes.values().filter(|node| node.pid().is_some()) {
-            match node.view() {
+            match node.cluster_view() {
                 Ok(view) => return Ok(view),
                 Err(error) => first = first.or(Some(error)),
             }
@@ -416,15 +419,15 @@ impl Bed {
         if let Ok(relay) = self.relay() {
             relay.reconnect();
         }
-        self.set_link_of_routers(true)?;
+        self.set_inter_router_link(true)?;
         for router in &mut self.routers {
             router.resume()?;
-            firewall::open(&router.namespace)?;
+            firewall::unblock(&router.namespace)?;
         }
         for node in self.nodes.values() {
-            node.cure()?;
+            node.clear_faults()?;
             node.thaw()?;
-            firewall::open(&node.namespace)?;
+            firewall::unblock(&node.namespace)?;
             for router in &self.routers {
                 router.set_link(node.id, true)?;
             }

@@ -9,7 +9,7 @@ use holdfast_host::apt::install_missing;
 use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
 
-use super::SHIPPED;
+use super::DEFAULT_CONFIG_DIR;
 
 /// The password of all private keys.
 pub const PASSWORD: &str = "whatever";
@@ -48,7 +48,7 @@ impl TlsFiles {
 pub(super) fn make(tree: &Path, folder: &Path, port: u16) -> Result<TlsFiles> {
     install_missing(NEEDED)?;
     let certificates = folder.join("certs");
-    let scripts = [tree.join(SCRIPTS), tree.join(SHIPPED).join("certs")];
+    let scripts = [tree.join(SCRIPTS), tree.join(DEFAULT_CONFIG_DIR).join("certs")];
     let scripts = scripts
         .iter()
         .find(|scripts| scripts.join("Makefile").is_file())

@@ -7,7 +7,7 @@ use super::SECRET;
 
 /// Extra configuration lines, by section.
 #[derive(Debug, Default)]
-pub(super) struct More {
+pub(super) struct ExtraConfig {
     pub(super) modules: String,
     pub(super) policies: String,
     /// Top-level lines, outside the default virtual server.
@@ -25,10 +25,10 @@ pub(super) fn configuration(
     folder: &Path,
     address: Ipv4Addr,
     (auth_port, acct_port): (u16, u16),
-    more: &More,
+    more: &ExtraConfig,
 ) -> String {
     let (tree, folder) = (tree.display(), folder.display());
-    let More {
+    let ExtraConfig {
         modules,
         policies,
         sites,

@@ -1,4 +1,5 @@
-//! SQL accounting, Simultaneous-Use and leases by `sqlippool`, over SQLite, with the queries and tables that FreeRADIUS ships.
+//! SQL accounting, Simultaneous-Use and leases by `sqlippool`, over SQLite, with the queries and tables that
+//! FreeRADIUS ships.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -7,15 +8,15 @@ use std::path::Path;
 
 use holdfast_host::{Error, Result};
 
-use super::SHIPPED;
-use super::configuration::More;
+use super::DEFAULT_CONFIG_DIR;
+use super::configuration::ExtraConfig;
 
 /// The condition that selects the database's users.
 const USERS: &str = "&User-Name =~ /^q/";
 
 /// Writes the schema and query files, and returns the configuration that uses them.
-pub(super) fn prepare(tree: &Path, folder: &Path, leases: &[Ipv4Addr]) -> Result<More> {
-    let shipped = tree.join(SHIPPED);
+pub(super) fn prepare(tree: &Path, folder: &Path, leases: &[Ipv4Addr]) -> Result<ExtraConfig> {
+    let shipped = tree.join(DEFAULT_CONFIG_DIR);
     let read = |path: &str| {
         let path = shipped.join("mods-config/sql").join(path);
         fs::read_to_string(&path).map_err(|source| Error::io(&path, source))
@@ -38,15 +39,18 @@ pub(super) fn prepare(tree: &Path, folder: &Path, leases: &[Ipv4Addr]) -> Result
         "accounting.conf",
         &without_verification(&read("main/sqlite/queries.conf")?),
     )?;
-    write("leases.conf", &with_its_and(&read("ippool/sqlite/queries.conf")?))?;
-    Ok(More {
+    write(
+        "leases.conf",
+        &add_missing_and(&read("ippool/sqlite/queries.conf")?),
+    )?;
+    Ok(ExtraConfig {
         modules: modules(folder),
         policies: format!("  $INCLUDE {}/policy.d/accounting", shipped.display()),
         preacct: "    acct_unique".to_owned(),
         accounting: format!("    if ({USERS}) {{\n      sql\n      sqlippool\n    }}"),
         session: "    sql".to_owned(),
         post_auth: "    if (&control:Pool-Name) {\n      sqlippool\n    }".to_owned(),
-        ..More::default()
+        ..ExtraConfig::default()
     })
 }
 
@@ -63,7 +67,7 @@ fn without_verification(queries: &str) -> String {
 }
 
 /// Fixes the SQLite query for a free address, which lacks an AND.
-fn with_its_and(queries: &str) -> String {
+fn add_missing_and(queries: &str) -> String {
     queries.replace(
         "'%{control:${pool_name}}' \\\n\texpiry_time",
         "'%{control:${pool_name}}' AND expiry_time",

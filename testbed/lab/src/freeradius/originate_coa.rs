@@ -1,9 +1,9 @@
 //! Configures FreeRADIUS to send Disconnect requests, based on its `originate-coa` example.
 
 use super::SECRET;
-use super::configuration::More;
+use super::configuration::ExtraConfig;
 
-pub(super) fn orders(port: u16, lines: &str) -> More {
+pub(super) fn disconnect_on_start(port: u16, lines: &str) -> ExtraConfig {
     let sites = format!(
         r#"
 home_server lns {{
@@ -37,9 +37,9 @@ server originate-coa {{
         &Home-Server-Pool = "lns"
       }
     }"#;
-    More {
+    ExtraConfig {
         sites,
         accounting: accounting.to_owned(),
-        ..More::default()
+        ..ExtraConfig::default()
     }
 }

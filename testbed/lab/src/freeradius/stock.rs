@@ -9,7 +9,7 @@ use std::path::Path;
 use holdfast_host::{Error, Result};
 
 use super::certificates::{self, PASSWORD};
-use super::{SECRET, SHIPPED};
+use super::{DEFAULT_CONFIG_DIR, SECRET};
 
 const SITES: &[&str] = &["default", "inner-tunnel"];
 const MODULES: &[&str] = &[
@@ -52,7 +52,7 @@ pub(super) fn prepare(
     users: &str,
     lines: &str,
 ) -> Result<()> {
-    certificates::copy(&tree.join(SHIPPED), folder)?;
+    certificates::copy(&tree.join(DEFAULT_CONFIG_DIR), folder)?;
     let made = certificates::make(tree, folder, 0)?;
     for (kind, names) in [("sites", SITES), ("mods", MODULES)] {
         for name in names {

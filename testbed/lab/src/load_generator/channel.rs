@@ -19,7 +19,7 @@ const LONGEST_RETRANSMISSION: Duration = Duration::from_secs(16);
 /// Time until the peer is declared dead, for a channel with a fixed retransmission interval.
 const FULL_CYCLE: Duration = Duration::from_secs(31);
 /// Limit on buffered out-of-order messages.
-const MAX_EARLY: u16 = 64;
+const MAX_OUT_OF_ORDER: u16 = 64;
 
 /// A message queued for the peer.
 #[derive(Clone, Debug)]
@@ -69,7 +69,7 @@ pub struct Incoming {
 
 /// A datagram to send. `first` holds the message's tag on its first transmission.
 #[derive(Clone, Debug)]
-pub struct Departure {
+pub struct OutgoingDatagram {
     pub octets: Vec<u8>,
     pub first: Option<Tag>,
     /// Whether the message is a HELLO, including a retransmitted one.
@@ -133,7 +133,7 @@ impl Channel {
     }
 
     /// Sets a fixed retransmission interval. The time until the peer is declared dead does not change.
-    pub fn set_repeat(&mut self, repeat: Option<Duration>) {
+    pub fn set_retransmit_interval(&mut self, repeat: Option<Duration>) {
         self.repeat = repeat;
     }
 
@@ -161,7 +161,7 @@ impl Channel {
         acknowledged: &mut Vec<Tag>,
         deliver: &mut Vec<Incoming>,
     ) {
-        self.take_acknowledgement(now, packet.header.nr, acknowledged);
+        self.handle_acknowledgement(now, packet.header.nr, acknowledged);
         if packet.is_zlb() {
             return;
         }
@@ -180,8 +180,9 @@ impl Channel {
                 }
             }
             ahead @ 1..0x8000 => {
-                // Before the SCCRP, the message belongs to an earlier tunnel with our ID that the peer has not given up yet.
-                if ahead < MAX_EARLY && self.peer.is_some() {
+                // Before the SCCRP, the message belongs to an earlier tunnel with our ID that the peer has
+                // not given up yet.
+                if ahead < MAX_OUT_OF_ORDER && self.peer.is_some() {
                     self.early.insert(packet.header.ns, message);
                 }
             }
@@ -205,12 +206,12 @@ impl Channel {
             return Err(PeerDead);
         }
         self.next = 0;
-        self.deadline = Some(now + self.patience());
+        self.deadline = Some(now + self.retransmit_timeout());
         Ok(())
     }
 
     /// Returns the next datagram to send: a message within the window, or a pending acknowledgement.
-    pub fn poll_transmit(&mut self, now: Duration) -> Option<Departure> {
+    pub fn poll_transmit(&mut self, now: Duration) -> Option<OutgoingDatagram> {
         let open = usize::from(self.peer_window).min(self.queue.len());
         if self.next < open {
             let (index, ns) = (self.next, self.oldest.wrapping_add(self.next as u16));
@@ -225,18 +226,18 @@ impl Channel {
             self.next += 1;
             self.retransmitted += u64::from(first.is_none());
             self.sent = self.sent.max(self.next);
-            let patience = self.patience();
+            let patience = self.retransmit_timeout();
             self.deadline.get_or_insert(now + patience);
             self.unanswered_since.get_or_insert(now);
             self.acknowledgement_due = false;
-            return Some(Departure { octets, first, hello });
+            return Some(OutgoingDatagram { octets, first, hello });
         }
         if !std::mem::take(&mut self.acknowledgement_due) {
             return None;
         }
         // A ZLB carries the next Ns without consuming it.
         let ns = self.oldest.wrapping_add(self.sent as u16);
-        Some(Departure {
+        Some(OutgoingDatagram {
             octets: self.header(None, ns).encode(0).to_vec(),
             first: None,
             hello: false,
@@ -252,7 +253,7 @@ impl Channel {
         }
     }
 
-    fn take_acknowledgement(&mut self, now: Duration, nr: u16, acknowledged: &mut Vec<Tag>) {
+    fn handle_acknowledgement(&mut self, now: Duration, nr: u16, acknowledged: &mut Vec<Tag>) {
         let count = usize::from(nr.wrapping_sub(self.oldest));
         if count == 0 || count > self.sent {
             return;
@@ -262,11 +263,11 @@ impl Channel {
         self.sent -= count;
         self.next = self.next.saturating_sub(count);
         self.timeouts = 0;
-        self.deadline = (self.sent > 0).then(|| now + self.patience());
+        self.deadline = (self.sent > 0).then(|| now + self.retransmit_timeout());
         self.unanswered_since = (self.sent > 0).then_some(now);
     }
 
-    fn patience(&self) -> Duration {
+    fn retransmit_timeout(&self) -> Duration {
         let doubled = (FIRST_RETRANSMISSION * 2_u32.pow(self.timeouts)).min(LONGEST_RETRANSMISSION);
         self.repeat.unwrap_or(doubled)
     }
@@ -323,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn the_window_bounds_what_is_outstanding() {
+    fn window_limits_unacknowledged_messages() {
         let mut channel = Channel::new();
         for index in 0..6 {
             channel.send(message(Tag::Call(index)));
@@ -337,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn the_full_cycle_takes_31_seconds_and_then_the_peer_is_dead() {
+    fn peer_is_dead_after_31_seconds_of_retransmissions() {
         let mut channel = Channel::new();
         channel.send(message(Tag::Hello));
         assert!(channel.poll_transmit(NOW).is_some());
@@ -357,9 +358,9 @@ mod tests {
     }
 
     #[test]
-    fn at_a_steady_pace_the_full_cycle_is_as_long() {
+    fn fixed_retransmit_interval_also_gives_up_after_31_seconds() {
         let mut channel = Channel::new();
-        channel.set_repeat(Some(Duration::from_millis(50)));
+        channel.set_retransmit_interval(Some(Duration::from_millis(50)));
         channel.send(message(Tag::Hello));
         assert!(channel.poll_transmit(NOW).unwrap().hello);
         let mut copies = 1;
@@ -376,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn order_is_restored_and_repeats_are_acknowledged_only() {
+    fn messages_are_reordered_and_duplicates_only_acknowledged() {
         let mut channel = Channel::new();
         channel.peer = TunnelId::new(1);
         assert_eq!(feed(&mut channel, &from_peer(1, 0, true)), (vec![], 0));

@@ -12,7 +12,7 @@ use super::plan::Plan;
 use super::{Command, ControlPort};
 
 /// How long the calls may take to come up or fail.
-const SETTLE: Duration = Duration::from_secs(120);
+const SETUP_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Options of `simulate`.
 #[derive(Debug, clap::Args)]
@@ -45,18 +45,18 @@ impl Options {
         }
         let mut simulator = Simulator::start_thread(&self.plan)?;
         let sessions = self.plan.sessions;
-        simulator.ask(&Command::Dial {
+        simulator.request(&Command::Dial {
             sessions,
             rate: self.rate,
             concurrency: self.concurrency,
         })?;
         let all = u64::from(sessions);
-        simulator.wait_until("the end of the set-ups", SETTLE, |report| {
+        simulator.wait_until("the end of the set-ups", SETUP_TIMEOUT, |report| {
             report.sessions_asked == all && report.sessions_pending == 0
         })?;
         std::thread::sleep(Duration::from_secs(self.stay));
         let report = simulator.report()?;
-        simulator.ask(&Command::Close)?;
+        simulator.request(&Command::Close)?;
         println!("{}", serde_json::to_string_pretty(&report)?);
         let unharmed = report.sessions_open == all && report.sessions_renegotiated == 0;
         Ok(if unharmed {

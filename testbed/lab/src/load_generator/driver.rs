@@ -16,14 +16,14 @@ use nix::sys::socket::{setsockopt, sockopt};
 use nix::sys::time::TimeSpec;
 use nix::unistd::Pid;
 
-use super::fleet::{Fast, Fleet, Transmit};
+use super::fleet::{FastPing, Fleet, Transmit};
 use super::impairment::Link;
 use super::plan::Plan;
-use super::protocol::{Answer, Command, Event, Line, Moment, Report};
+use super::protocol::{Answer, Command, Event, Milestone, OutputLine, Report};
 use super::{garbage, hex};
 
 /// Requested socket buffer size. Without privileges, the kernel's limit applies.
-const BUFFER: usize = 16 << 20;
+const SOCKET_BUFFER_SIZE: usize = 16 << 20;
 /// Maximum number of datagrams read from one socket before the next socket is served.
 const BATCH: usize = 64;
 const MAX_DATAGRAM: usize = 65_535;
@@ -79,7 +79,7 @@ impl ControlPort {
         Some(String::from_utf8_lossy(&line[..end]).into_owned())
     }
 
-    fn tell(&mut self, line: &Line) -> io::Result<()> {
+    fn write_line(&mut self, line: &OutputLine) -> io::Result<()> {
         let mut text = serde_json::to_vec(line).expect("lines are plain data");
         text.push(b'\n');
         self.output.write_all(&text)
@@ -89,7 +89,7 @@ impl ControlPort {
 /// Fires after a protocol event has occurred a given number of times, and optionally kills a process.
 #[derive(Debug)]
 struct Trigger {
-    moment: Moment,
+    moment: Milestone,
     /// Event count at which the delay starts.
     at: u64,
     delay: Duration,
@@ -99,14 +99,14 @@ struct Trigger {
 }
 
 /// A datagram from the LNS: LAC index, source address and payload.
-type Arrival = (u16, SocketAddr, Vec<u8>);
+type InboundDatagram = (u16, SocketAddr, Vec<u8>);
 
 /// Connects a [`Fleet`] to its sockets and the clock.
 #[derive(Debug)]
 pub struct Driver {
     fleet: Fleet,
     sockets: Vec<UdpSocket>,
-    inbound: Link<Arrival>,
+    inbound: Link<InboundDatagram>,
     outbound: Link<Transmit>,
     origin: Instant,
     triggers: Vec<Trigger>,
@@ -129,7 +129,7 @@ impl Driver {
             .iter()
             .map(UdpSocket::local_addr)
             .collect::<io::Result<Vec<_>>>()?;
-        port.tell(&Line::Event(Event::Ready { sources }))?;
+        port.write_line(&OutputLine::Event(Event::Ready { sources }))?;
         Ok(Self {
             inbound: Link::new(plan.impairment, plan.seed.wrapping_add(1)),
             outbound: Link::new(plan.impairment, plan.seed.wrapping_add(2)),
@@ -147,7 +147,7 @@ impl Driver {
         let mut buffer = vec![0; MAX_DATAGRAM];
         while !self.quit {
             self.handle_timeouts();
-            self.settle()?;
+            self.flush_outputs()?;
             let (commanded, readable) = self.wait()?;
             if commanded {
                 self.handle_commands()?;
@@ -175,7 +175,7 @@ impl Driver {
     }
 
     /// Sends pending datagrams, fires due triggers and writes pending events.
-    fn settle(&mut self) -> io::Result<()> {
+    fn flush_outputs(&mut self) -> io::Result<()> {
         let now = self.now();
         while let Some(transmit) = self.fleet.poll_transmit() {
             self.outbound
@@ -183,7 +183,7 @@ impl Driver {
         }
         self.fire_triggers()?;
         while let Some(event) = self.fleet.poll_event() {
-            self.port.tell(&Line::Event(event))?;
+            self.port.write_line(&OutputLine::Event(event))?;
         }
         Ok(())
     }
@@ -194,7 +194,7 @@ impl Driver {
         }
         let now = self.now();
         for trigger in &mut self.triggers {
-            if trigger.due.is_none() && self.fleet.moment(trigger.moment) >= trigger.at {
+            if trigger.due.is_none() && self.fleet.milestone_count(trigger.moment) >= trigger.at {
                 trigger.due = Some(now + trigger.delay);
             }
         }
@@ -207,7 +207,7 @@ impl Driver {
                 let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
             }
             let at_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
-            self.port.tell(&Line::Event(Event::Triggered {
+            self.port.write_line(&OutputLine::Event(Event::Triggered {
                 moment: trigger.moment,
                 at_ms,
             }))?;
@@ -276,7 +276,7 @@ impl Driver {
             self.inbound.offer(now, arrival, |(lac, from, octets)| {
                 fleet.handle_datagram(now, lac, from, &octets)
             });
-            self.settle()?;
+            self.flush_outputs()?;
         }
         Ok(())
     }
@@ -287,18 +287,18 @@ impl Driver {
         }
         while let Some(line) = self.port.take_line() {
             let answer = match serde_json::from_str(&line) {
-                Ok(command) => self.obey(command),
+                Ok(command) => self.execute(command),
                 Err(error) => Answer::Error {
                     text: format!("{error} in {line}"),
                 },
             };
-            self.settle()?;
-            self.port.tell(&Line::Answer(answer))?;
+            self.flush_outputs()?;
+            self.port.write_line(&OutputLine::Answer(answer))?;
         }
         Ok(())
     }
 
-    fn obey(&mut self, command: Command) -> Answer {
+    fn execute(&mut self, command: Command) -> Answer {
         let now = self.now();
         let fleet = &mut self.fleet;
         match command {
@@ -309,14 +309,14 @@ impl Driver {
             } => fleet.dial(now, sessions, rate, concurrency),
             Command::HangUp { from, sessions, by } => fleet.hang_up(now, from, sessions, by),
             Command::Close => fleet.close(now),
-            Command::Vanish { tunnels } => fleet.vanish(now, tunnels),
+            Command::Vanish { tunnels } => fleet.drop_tunnels_silently(now, tunnels),
             Command::Ping {
                 interval_ms,
                 host,
                 fast_sessions,
                 fast_interval_us,
             } => {
-                let fast = Fast {
+                let fast = FastPing {
                     sessions: fast_sessions,
                     interval: Duration::from_micros(fast_interval_us),
                 };
@@ -341,7 +341,10 @@ impl Driver {
                 delay_us,
                 kill,
             } => {
-                let (at, delay) = (fleet.moment(moment) + count, Duration::from_micros(delay_us));
+                let (at, delay) = (
+                    fleet.milestone_count(moment) + count,
+                    Duration::from_micros(delay_us),
+                );
                 self.triggers.push(Trigger {
                     moment,
                     at,
@@ -427,9 +430,9 @@ fn bind(source: SocketAddr, is_over_ip: bool) -> io::Result<UdpSocket> {
     }
     .map_err(|error| io::Error::new(error.kind(), format!("cannot bind {source}: {error}")))?;
     socket.set_nonblocking(true)?;
-    if setsockopt(&socket, sockopt::RcvBufForce, &BUFFER).is_err() {
-        setsockopt(&socket, sockopt::RcvBuf, &BUFFER)?;
+    if setsockopt(&socket, sockopt::RcvBufForce, &SOCKET_BUFFER_SIZE).is_err() {
+        setsockopt(&socket, sockopt::RcvBuf, &SOCKET_BUFFER_SIZE)?;
     }
-    setsockopt(&socket, sockopt::SndBuf, &BUFFER)?;
+    setsockopt(&socket, sockopt::SndBuf, &SOCKET_BUFFER_SIZE)?;
     Ok(socket)
 }

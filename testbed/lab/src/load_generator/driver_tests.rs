@@ -9,9 +9,9 @@ use std::time::Duration;
 use nix::sys::socket::{setsockopt, sockopt};
 
 use super::tiny_lns::TinyLns;
-use super::{Command, Event, HangUp, Moment, Plan, SessionState, Simulator};
+use super::{Command, Event, HangUp, Milestone, Plan, SessionState, Simulator};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Runs a `TinyLns` on a thread until dropped.
 struct Lns {
@@ -69,24 +69,24 @@ fn sessions_come_up_answer_and_end_over_real_sockets() {
     };
     let mut simulator = Simulator::start_thread(&plan).unwrap();
     simulator
-        .arm(Moment::Opened, 10, Duration::from_micros(50), None)
+        .arm(Milestone::Opened, 10, Duration::from_micros(50), None)
         .unwrap();
     simulator.dial(50, Some(8)).unwrap();
     let report = simulator
-        .wait_until("50 up", PATIENCE, |report| report.sessions_open == 50)
+        .wait_until("50 up", TIMEOUT, |report| report.sessions_open == 50)
         .unwrap();
     assert!(report.setup_rate > 0.0 && report.setup_p99_ms >= report.setup_p50_ms);
     simulator
-        .wait_event(PATIENCE, |event| matches!(event, Event::Triggered { .. }))
+        .wait_event(TIMEOUT, |event| matches!(event, Event::Triggered { .. }))
         .unwrap();
     simulator
-        .wait_until("pings", PATIENCE, |report| report.pings_answered > 200)
+        .wait_until("pings", TIMEOUT, |report| report.pings_answered > 200)
         .unwrap();
-    let checked = simulator.check(PATIENCE).unwrap();
+    let checked = simulator.check(TIMEOUT).unwrap();
     assert_eq!((checked.tunnels_asked, checked.sessions_asked), (4, 50));
     assert_eq!((checked.tunnels_stuck(), checked.sessions_silent()), (0, 0));
     simulator
-        .ask(&Command::HangUp {
+        .request(&Command::HangUp {
             from: 25,
             sessions: Some(5),
             by: HangUp::Disconnect,
@@ -103,7 +103,7 @@ fn sessions_come_up_answer_and_end_over_real_sockets() {
     assert_eq!(sessions[25].state, SessionState::Idle);
     assert!(
         simulator
-            .ask(&Command::Inject {
+            .request(&Command::Inject {
                 lac: 0,
                 octets: "xyz".into()
             })

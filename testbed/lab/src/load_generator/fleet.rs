@@ -30,14 +30,14 @@ use rand::{RngExt, SeedableRng};
 use super::channel::Tag;
 use super::impairment::Impairment;
 use super::plan::Plan;
-use super::protocol::{Event, Moment};
+use super::protocol::{Event, Milestone};
 use super::subscriber::Subscriber;
-use super::timers::{Owner, Timers};
-use super::tunnel::{Happening, Traits, Tunnel};
+use super::timers::{TimerOwner, Timers};
+use super::tunnel::{LacSettings, Tunnel, TunnelEvent};
 use dial::Dialler;
-use liveness_check::Check;
-pub use liveness_check::Fast;
-use outage_mark::Mark;
+pub use liveness_check::FastPing;
+use liveness_check::LivenessCheck;
+use outage_mark::OutageMark;
 use probe::Prober;
 use report::Counts;
 
@@ -55,7 +55,7 @@ pub struct Fleet {
     plan: Plan,
     rng: StdRng,
     /// Settings of each LAC.
-    traits: Vec<Traits>,
+    traits: Vec<LacSettings>,
     /// One for each LAC in L2TPv3, and none in L2TPv2.
     translators: Vec<crate::caller::v3::Translator>,
     /// For each LAC, a map from local tunnel ID to tunnel index.
@@ -64,19 +64,19 @@ pub struct Fleet {
     subscribers: Vec<Subscriber>,
     timers: Timers,
     dialler: Dialler,
-    check: Option<Check>,
+    check: Option<LivenessCheck>,
     /// Subscribers that ping at a higher rate.
-    fast: Fast,
+    fast: FastPing,
     prober: Option<Prober>,
     /// Fixed retransmission interval of control messages, which replaces the backoff of RFC 2661.
     repeat: Option<Duration>,
-    mark: Option<Mark>,
+    mark: Option<OutageMark>,
     hold: bool,
     /// Subscriber index by assigned address.
     addresses: HashMap<Ipv4Addr, u32>,
     outbox: VecDeque<Transmit>,
     events: VecDeque<Event>,
-    moments: [u64; Moment::ALL.len()],
+    moments: [u64; Milestone::ALL.len()],
     /// Tunnels whose events are counted for triggers. `None` means all tunnels.
     watched: Option<HashSet<u32>>,
     counts: Counts,
@@ -94,7 +94,7 @@ impl Fleet {
             .filter(|_| plan.l2tpv3.is_none())
             .map(Secret::new);
         let traits = (0..plan.lacs)
-            .map(|lac| Traits {
+            .map(|lac| LacSettings {
                 host_name: plan.host_name(lac),
                 secret: secret.clone(),
                 trusting: plan.trusting,
@@ -117,7 +117,7 @@ impl Fleet {
             timers: Timers::default(),
             dialler: Dialler::default(),
             check: None,
-            fast: Fast::default(),
+            fast: FastPing::default(),
             prober: None,
             repeat: None,
             mark: None,
@@ -125,7 +125,7 @@ impl Fleet {
             addresses: HashMap::new(),
             outbox: VecDeque::new(),
             events: VecDeque::new(),
-            moments: [0; Moment::ALL.len()],
+            moments: [0; Milestone::ALL.len()],
             watched: None,
             counts: Counts::default(),
             serial: 0,
@@ -144,7 +144,7 @@ impl Fleet {
     }
 
     /// Returns how often the event `moment` has occurred.
-    pub fn moment(&self, moment: Moment) -> u64 {
+    pub fn milestone_count(&self, moment: Milestone) -> u64 {
         self.moments[moment as usize]
     }
 
@@ -158,7 +158,7 @@ impl Fleet {
         self.watched = tunnels.map(|tunnels| tunnels.iter().filter_map(index).collect());
     }
 
-    fn note_moment(&mut self, tunnel: u32, moment: Moment) {
+    fn count_milestone(&mut self, tunnel: u32, moment: Milestone) {
         let counts = self
             .watched
             .as_ref()
@@ -182,7 +182,7 @@ impl Fleet {
 
     /// Returns when to call `handle_timeout` next.
     pub fn poll_timeout(&self) -> Option<Duration> {
-        let check = self.check.as_ref().map(Check::poll_timeout);
+        let check = self.check.as_ref().map(LivenessCheck::poll_timeout);
         let dialler = self.dialler.poll_timeout(self.counts.pending);
         let prober = self.prober.as_ref().map(Prober::poll_timeout);
         [self.timers.poll_timeout(), dialler, check, prober]
@@ -194,12 +194,12 @@ impl Fleet {
     pub fn handle_timeout(&mut self, now: Duration) {
         while let Some((due, owner)) = self.timers.take_due(now) {
             match owner {
-                Owner::Tunnel(index) => {
+                TimerOwner::Tunnel(index) => {
                     if self.tunnels[index as usize].reminder.take(due) {
                         self.handle_tunnel_timeout(now, index);
                     }
                 }
-                Owner::Subscriber(index) => {
+                TimerOwner::Subscriber(index) => {
                     if self.subscribers[index as usize].reminder.take(due) {
                         self.handle_subscriber_timeout(now, index);
                     }
@@ -243,7 +243,7 @@ impl Fleet {
         }
         let mut happenings = Vec::new();
         tunnel.handle_control(now, &self.traits[usize::from(lac)], packet, &mut happenings);
-        self.settle_tunnel(now, index, happenings);
+        self.process_tunnel_events(now, index, happenings);
     }
 
     fn handle_data(&mut self, now: Duration, lac: u16, packet: &DataPacket<'_>) {
@@ -256,18 +256,18 @@ impl Fleet {
             self.counts.stray += 1;
             return;
         };
-        self.check_number(subscriber, packet.ns);
+        self.check_sequence_number(subscriber, packet.ns);
         self.handle_ppp(now, subscriber, packet.ns.is_some(), packet.payload);
     }
 
     /// Counts missing and repeated sequence numbers if the call requires sequencing.
-    fn check_number(&mut self, subscriber: u32, ns: Option<u16>) {
+    fn check_sequence_number(&mut self, subscriber: u32, ns: Option<u16>) {
         let call = self.subscribers[subscriber as usize].call.as_mut();
         let Some(numbers) = call.and_then(|call| call.numbers.as_mut()) else {
             return;
         };
         match ns {
-            Some(ns) => self.counts.numbers_repeated += u64::from(!numbers.note(ns)),
+            Some(ns) => self.counts.numbers_repeated += u64::from(!numbers.insert(ns)),
             None => self.counts.numbers_missing += 1,
         }
     }
@@ -279,19 +279,19 @@ impl Fleet {
     fn handle_tunnel_timeout(&mut self, now: Duration, index: u32) {
         let mut happenings = Vec::new();
         self.tunnels[index as usize].handle_timeout(now, &mut happenings);
-        self.settle_tunnel(now, index, happenings);
+        self.process_tunnel_events(now, index, happenings);
     }
 
     fn handle_subscriber_timeout(&mut self, now: Duration, index: u32) {
         self.drive_client(now, index, |client, ctx| client.handle_timeout(ctx));
         self.send_due_ping(now, index);
-        self.remind_subscriber(index);
+        self.schedule_subscriber_timer(index);
     }
 
     /// Handles a tunnel's events, then sends its pending datagrams.
-    fn settle_tunnel(&mut self, now: Duration, index: u32, happenings: Vec<Happening>) {
+    fn process_tunnel_events(&mut self, now: Duration, index: u32, happenings: Vec<TunnelEvent>) {
         for happening in happenings {
-            self.handle_happening(now, index, happening);
+            self.handle_tunnel_event(now, index, happening);
         }
         self.flush_tunnel(now, index);
     }
@@ -302,8 +302,8 @@ impl Fleet {
                 mark.note_hello_sent(index, now);
             }
             if let Some(tag) = departure.first {
-                self.note_moment(index, Moment::ControlSent);
-                note_departure(&mut self.subscribers, &mut self.counts, tag, now);
+                self.count_milestone(index, Milestone::ControlSent);
+                start_setup_timing(&mut self.subscribers, &mut self.counts, tag, now);
             }
             let tunnel = &self.tunnels[index as usize];
             self.outbox.push_back(Transmit {
@@ -315,14 +315,14 @@ impl Fleet {
         let tunnel = &mut self.tunnels[index as usize];
         let due = tunnel.poll_timeout();
         self.timers
-            .remind(Owner::Tunnel(index), &mut tunnel.reminder, due);
+            .schedule(TimerOwner::Tunnel(index), &mut tunnel.reminder, due);
     }
 
-    fn remind_subscriber(&mut self, index: u32) {
+    fn schedule_subscriber_timer(&mut self, index: u32) {
         let subscriber = &mut self.subscribers[index as usize];
         let due = subscriber.poll_timeout();
         self.timers
-            .remind(Owner::Subscriber(index), &mut subscriber.reminder, due);
+            .schedule(TimerOwner::Subscriber(index), &mut subscriber.reminder, due);
     }
 
     /// Encapsulates a subscriber's PPP frame and queues it for sending.
@@ -375,7 +375,7 @@ fn subscribers(plan: &Plan) -> Vec<Subscriber> {
 }
 
 /// Starts timing a call's setup when its ICRQ is first sent.
-fn note_departure(subscribers: &mut [Subscriber], counts: &mut Counts, tag: Tag, now: Duration) {
+fn start_setup_timing(subscribers: &mut [Subscriber], counts: &mut Counts, tag: Tag, now: Duration) {
     let Tag::Call(index) = tag else { return };
     if let Some(call) = &mut subscribers[index as usize].call {
         call.asked_at = Some(now);

@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_gives_one_flood_and_nothing_in_it_names_a_tunnel() {
+    fn garbage_is_deterministic_and_has_no_tunnel_id() {
         let flood: Vec<_> = datagrams(3).take(1000).collect();
         assert_eq!(flood, datagrams(3).take(1000).collect::<Vec<_>>());
         for octets in &flood {

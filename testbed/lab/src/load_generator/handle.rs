@@ -14,15 +14,15 @@ use std::time::{Duration, Instant};
 
 use super::driver::{ControlPort, Driver};
 use super::plan::Plan;
-use super::protocol::{Answer, Checked, Command, Event, Line, Moment, Report, Session};
+use super::protocol::{Answer, Command, Event, LivenessResult, Milestone, OutputLine, Report, Session};
 
 /// Timeout for the reply to a command. Even a busy simulator replies within one iteration of its event loop.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 /// Minimum interval between two reports while waiting for a condition.
-const POLL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The pause after a report is at least this multiple of the time that the report took. A report on 100,000
 /// sessions is slow, and the simulator does not respond to the LNS meanwhile.
-const PAUSE: u32 = 50;
+const PAUSE_FACTOR: u32 = 50;
 
 /// Why a simulator could not be used.
 #[derive(Debug, thiserror::Error)]
@@ -48,7 +48,7 @@ pub enum Error {
 pub struct Simulator {
     child: Option<Child>,
     commands: File,
-    lines: Receiver<Line>,
+    lines: Receiver<OutputLine>,
     events: VecDeque<Event>,
 }
 
@@ -127,15 +127,15 @@ impl Simulator {
     }
 
     /// Sends a command and waits for its reply.
-    pub fn ask(&mut self, command: &Command) -> Result<Answer, Error> {
+    pub fn request(&mut self, command: &Command) -> Result<Answer, Error> {
         let mut text = serde_json::to_vec(command).expect("a command is plain data");
         text.push(b'\n');
         self.commands.write_all(&text)?;
         loop {
             match self.lines.recv_timeout(ANSWER_TIMEOUT) {
-                Ok(Line::Answer(Answer::Error { text })) => return Err(Error::Refused(text)),
-                Ok(Line::Answer(answer)) => return Ok(answer),
-                Ok(Line::Event(event)) => self.events.push_back(event),
+                Ok(OutputLine::Answer(Answer::Error { text })) => return Err(Error::Refused(text)),
+                Ok(OutputLine::Answer(answer)) => return Ok(answer),
+                Ok(OutputLine::Event(event)) => self.events.push_back(event),
                 Err(RecvTimeoutError::Timeout) => return Err(Error::Silent),
                 Err(RecvTimeoutError::Disconnected) => return Err(Error::Ended),
             }
@@ -144,7 +144,7 @@ impl Simulator {
 
     /// Dials `sessions` subscribers as fast as they come up, at most `concurrency` at once.
     pub fn dial(&mut self, sessions: u32, concurrency: Option<u32>) -> Result<(), Error> {
-        self.ask(&Command::Dial {
+        self.request(&Command::Dial {
             sessions,
             rate: None,
             concurrency,
@@ -154,7 +154,7 @@ impl Simulator {
 
     /// Dials `sessions` subscribers at `rate` a second.
     pub fn dial_paced(&mut self, sessions: u32, rate: f64) -> Result<(), Error> {
-        self.ask(&Command::Dial {
+        self.request(&Command::Dial {
             sessions,
             rate: Some(rate),
             concurrency: None,
@@ -165,14 +165,14 @@ impl Simulator {
     /// Arms a trigger; see [`Command::Trigger`].
     pub fn arm(
         &mut self,
-        moment: Moment,
+        moment: Milestone,
         count: u64,
         delay: Duration,
         kill: Option<u32>,
     ) -> Result<(), Error> {
         let delay_us = u64::try_from(delay.as_micros()).unwrap_or(u64::MAX);
         let kill = kill.map(|pid| i32::try_from(pid).expect("a process id fits"));
-        self.ask(&Command::Trigger {
+        self.request(&Command::Trigger {
             moment,
             count,
             delay_us,
@@ -182,23 +182,23 @@ impl Simulator {
     }
 
     pub fn report(&mut self) -> Result<Report, Error> {
-        match self.ask(&Command::Report)? {
+        match self.request(&Command::Report)? {
             Answer::Report(report) => Ok(*report),
             other => Err(Error::Refused(format!("{other:?} for a report"))),
         }
     }
 
     pub fn sessions(&mut self) -> Result<Vec<Session>, Error> {
-        match self.ask(&Command::Sessions)? {
+        match self.request(&Command::Sessions)? {
             Answer::Sessions { sessions } => Ok(sessions),
             other => Err(Error::Refused(format!("{other:?} for sessions"))),
         }
     }
 
     /// Runs a liveness check of all established tunnels and sessions, with the timeout `within`.
-    pub fn check(&mut self, within: Duration) -> Result<Checked, Error> {
+    pub fn check(&mut self, within: Duration) -> Result<LivenessResult, Error> {
         let within_ms = u64::try_from(within.as_millis()).unwrap_or(u64::MAX);
-        self.ask(&Command::Check { within_ms })?;
+        self.request(&Command::Check { within_ms })?;
         match self.wait_event(within + ANSWER_TIMEOUT, |event| {
             matches!(event, Event::Checked(_))
         })? {
@@ -218,10 +218,10 @@ impl Simulator {
                 .lines
                 .recv_timeout(deadline.saturating_duration_since(Instant::now()))
             {
-                Ok(Line::Event(event)) if wanted(&event) => return Ok(event),
-                Ok(Line::Event(event)) => self.events.push_back(event),
-                Ok(Line::Answer(Answer::Error { text })) => return Err(Error::Refused(text)),
-                Ok(Line::Answer(_)) => {}
+                Ok(OutputLine::Event(event)) if wanted(&event) => return Ok(event),
+                Ok(OutputLine::Event(event)) => self.events.push_back(event),
+                Ok(OutputLine::Answer(Answer::Error { text })) => return Err(Error::Refused(text)),
+                Ok(OutputLine::Answer(_)) => {}
                 Err(RecvTimeoutError::Timeout) => return Err(Error::Silent),
                 Err(RecvTimeoutError::Disconnected) => return Err(Error::Ended),
             }
@@ -250,14 +250,14 @@ impl Simulator {
                     report: Box::new(report),
                 });
             }
-            std::thread::sleep(POLL.max(answered_in * PAUSE));
+            std::thread::sleep(POLL_INTERVAL.max(answered_in * PAUSE_FACTOR));
         }
     }
 
     /// Removes and returns all queued events.
     pub fn take_events(&mut self) -> Vec<Event> {
         while let Ok(line) = self.lines.try_recv() {
-            if let Line::Event(event) = line {
+            if let OutputLine::Event(event) = line {
                 self.events.push_back(event);
             }
         }

@@ -16,7 +16,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pairs_of_digits_only() {
+    fn decode_accepts_only_pairs_of_hex_digits() {
         assert_eq!(decode("c8 02\n000C"), Some(vec![0xc8, 0x02, 0x00, 0x0c]));
         assert_eq!(decode("c80"), None);
         assert_eq!(decode("xy"), None);

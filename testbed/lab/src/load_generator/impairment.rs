@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn loss_and_duplication_come_in_the_asked_share_and_repeat_with_the_seed() {
+    fn faults_occur_at_the_configured_rate_and_are_deterministic() {
         let bad = Impairment {
             loss: 5.0,
             duplication: 2.0,

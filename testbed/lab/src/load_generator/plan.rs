@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_take_the_place_of_the_percent_sign() {
+    fn percent_sign_is_replaced_by_the_index() {
         let plan = Plan {
             user: "user%@isp".into(),
             many_sources: true,
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_needs_to_name_only_what_differs() {
+    fn omitted_fields_default_and_unknown_fields_are_rejected() {
         let plan: Plan = serde_json::from_str(r#"{"sessions": 20, "impairment": {"loss": 5}}"#).unwrap();
         assert_eq!((plan.sessions, plan.tunnels, plan.impairment.loss), (20, 1, 5.0));
         assert!(serde_json::from_str::<Plan>(r#"{"session": 20}"#).is_err());

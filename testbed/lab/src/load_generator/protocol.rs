@@ -1,7 +1,7 @@
 //! The load generator's control protocol: one JSON object per line on standard input and output.
 //!
 //! Each input line is a [`Command`] and gets one [`Answer`]. An unsolicited [`Event`] may arrive in between.
-//! Each output [`Line`] is a reply or an event.
+//! Each output [`OutputLine`] is a reply or an event.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -79,7 +79,7 @@ pub enum Command {
     /// Emits an event `delay_us` after `moment` has occurred `count` more times. If `kill` is a PID, also
     /// sets a mark and sends SIGKILL to that process.
     Trigger {
-        moment: Moment,
+        moment: Milestone,
         count: u64,
         #[serde(default)]
         delay_us: u64,
@@ -128,7 +128,7 @@ pub enum HangUp {
 /// Points in the protocol exchange that can trigger a kill, because a crash is most harmful there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "snake_case")]
-pub enum Moment {
+pub enum Milestone {
     /// A control message left a LAC (for the first time).
     ControlSent,
     /// The LNS acknowledged a control message.
@@ -151,7 +151,7 @@ pub enum Moment {
     Held,
 }
 
-impl Moment {
+impl Milestone {
     pub const ALL: [Self; 10] = [
         Self::ControlSent,
         Self::ControlAcknowledged,
@@ -185,10 +185,10 @@ pub enum Event {
         sources: Vec<SocketAddr>,
     },
     Triggered {
-        moment: Moment,
+        moment: Milestone,
         at_ms: u64,
     },
-    Checked(Checked),
+    Checked(LivenessResult),
     /// An established session ended unexpectedly.
     Lost {
         subscriber: u32,
@@ -204,7 +204,7 @@ pub enum Event {
 
 /// The replies received within the timeout of [`Command::Check`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Checked {
+pub struct LivenessResult {
     pub tunnels_asked: u64,
     pub tunnels_answered: u64,
     pub sessions_asked: u64,
@@ -214,7 +214,7 @@ pub struct Checked {
     pub pings_answered: u64,
 }
 
-impl Checked {
+impl LivenessResult {
     pub fn tunnels_stuck(&self) -> u64 {
         self.tunnels_asked - self.tunnels_answered
     }
@@ -234,7 +234,7 @@ impl Checked {
 /// One line of a simulator's output.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]
-pub enum Line {
+pub enum OutputLine {
     Event(Event),
     Answer(Answer),
 }
@@ -390,7 +390,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_and_lines_as_they_are_written() {
+    fn commands_parse_and_output_lines_round_trip() {
         let dial: Command = serde_json::from_str(r#"{"command":"dial","sessions":20}"#).unwrap();
         assert_eq!(
             dial,
@@ -410,16 +410,16 @@ mod tests {
             }
         );
         for line in [
-            Line::Answer(Answer::Done),
-            Line::Answer(Answer::Report(Box::default())),
-            Line::Event(Event::Triggered {
-                moment: Moment::Opened,
+            OutputLine::Answer(Answer::Done),
+            OutputLine::Answer(Answer::Report(Box::default())),
+            OutputLine::Event(Event::Triggered {
+                moment: Milestone::Opened,
                 at_ms: 5,
             }),
-            Line::Event(Event::Checked(Checked::default())),
+            OutputLine::Event(Event::Checked(LivenessResult::default())),
         ] {
             let text = serde_json::to_string(&line).unwrap();
-            assert_eq!(serde_json::from_str::<Line>(&text).unwrap(), line, "{text}");
+            assert_eq!(serde_json::from_str::<OutputLine>(&text).unwrap(), line, "{text}");
         }
     }
 }

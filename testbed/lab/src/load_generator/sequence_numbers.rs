@@ -3,17 +3,17 @@
 
 /// How many numbers below the highest are remembered. This is half the sequence space, the range in which a
 /// number is considered old.
-const REMEMBERED: u16 = 0x8000;
+const WINDOW_SIZE: u16 = 0x8000;
 const WORDS: usize = 1 << 10;
 
 /// Bitmap of the received sequence numbers.
 #[derive(Clone, Debug)]
-pub struct Numbers {
+pub struct SeenSequenceNumbers {
     highest: Option<u16>,
     seen: Box<[u64; WORDS]>,
 }
 
-impl Default for Numbers {
+impl Default for SeenSequenceNumbers {
     fn default() -> Self {
         Self {
             highest: None,
@@ -22,15 +22,15 @@ impl Default for Numbers {
     }
 }
 
-impl Numbers {
+impl SeenSequenceNumbers {
     /// Records `ns` and returns whether it was new.
-    pub fn note(&mut self, ns: u16) -> bool {
+    pub fn insert(&mut self, ns: u16) -> bool {
         let highest = *self.highest.get_or_insert(ns);
         let step = ns.wrapping_sub(highest);
-        if (1..REMEMBERED).contains(&step) {
+        if (1..WINDOW_SIZE).contains(&step) {
             for passed in 1..=step {
                 // Forget the number that leaves the window, because it is valid again after wraparound.
-                self.set(highest.wrapping_add(passed).wrapping_add(REMEMBERED), false);
+                self.set(highest.wrapping_add(passed).wrapping_add(WINDOW_SIZE), false);
             }
             self.highest = Some(ns);
         }
@@ -52,8 +52,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_comes_once_in_a_round() {
-        let mut numbers = Numbers::default();
+    fn sequence_number_is_new_once_per_wraparound() {
+        let mut numbers = SeenSequenceNumbers::default();
         let cases = [
             (0, true),
             (2, true),
@@ -65,12 +65,12 @@ mod tests {
             (1, false),
         ];
         for (ns, new) in cases {
-            assert_eq!(numbers.note(ns), new, "{ns}");
+            assert_eq!(numbers.insert(ns), new, "{ns}");
         }
         for round in 0..3 {
             let first = if round == 0 { 4097 } else { 0 };
-            assert!((first..=u16::MAX).all(|ns| numbers.note(ns)), "round {round}");
-            assert!((u16::MAX - 1000..=u16::MAX).all(|ns| !numbers.note(ns)));
+            assert!((first..=u16::MAX).all(|ns| numbers.insert(ns)), "round {round}");
+            assert!((u16::MAX - 1000..=u16::MAX).all(|ns| !numbers.insert(ns)));
         }
     }
 }

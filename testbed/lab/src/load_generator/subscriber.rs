@@ -8,8 +8,8 @@ use holdfast_protocol::SessionId;
 
 use super::ppp::{Client, Login, Phase};
 use super::protocol::SessionState;
-use super::sequence_numbers::Numbers;
-use super::timers::Reminder;
+use super::sequence_numbers::SeenSequenceNumbers;
+use super::timers::ArmedTimer;
 
 /// Ping sequence numbers from this value up belong to liveness checks. Lower numbers belong to periodic
 /// pings.
@@ -39,7 +39,7 @@ pub struct Call {
     /// Whether to send sequence numbers, because they are required or because the LNS sends them.
     pub numbered: bool,
     /// Sequence numbers received from the LNS, if sequencing is required.
-    pub numbers: Option<Numbers>,
+    pub numbers: Option<SeenSequenceNumbers>,
     pub ping: Ping,
     pub check: CheckState,
 }
@@ -59,7 +59,7 @@ impl Call {
             ending: false,
             data_ns: 0,
             numbered: sequencing,
-            numbers: sequencing.then(Numbers::default),
+            numbers: sequencing.then(SeenSequenceNumbers::default),
             ping: Ping::default(),
             check: CheckState::default(),
         }
@@ -152,7 +152,7 @@ pub struct Subscriber {
     pub address: Option<Ipv4Addr>,
     /// Ping totals of ended calls.
     pub past: Ping,
-    pub reminder: Reminder,
+    pub reminder: ArmedTimer,
 }
 
 impl Subscriber {
@@ -167,7 +167,7 @@ impl Subscriber {
             renegotiated: false,
             address: None,
             past: Ping::default(),
-            reminder: Reminder::default(),
+            reminder: ArmedTimer::default(),
         }
     }
 

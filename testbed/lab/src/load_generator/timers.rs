@@ -9,24 +9,24 @@ use std::time::Duration;
 
 /// The tunnel or subscriber that a timer belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Owner {
+pub enum TimerOwner {
     Tunnel(u32),
     Subscriber(u32),
 }
 
 /// Stored by the timer's owner: the due time of its valid heap entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Reminder(Option<Duration>);
+pub struct ArmedTimer(Option<Duration>);
 
 /// All timers, earliest first.
 #[derive(Debug, Default)]
 pub struct Timers {
-    heap: BinaryHeap<Reverse<(Duration, Owner)>>,
+    heap: BinaryHeap<Reverse<(Duration, TimerOwner)>>,
 }
 
 impl Timers {
     /// Ensures that `owner` is woken at `due` or earlier.
-    pub fn remind(&mut self, owner: Owner, reminder: &mut Reminder, due: Option<Duration>) {
+    pub fn schedule(&mut self, owner: TimerOwner, reminder: &mut ArmedTimer, due: Option<Duration>) {
         let Some(due) = due else { return };
         if reminder.0.is_none_or(|set| due < set) {
             reminder.0 = Some(due);
@@ -40,13 +40,13 @@ impl Timers {
     }
 
     /// Removes and returns the next expired timer.
-    pub fn take_due(&mut self, now: Duration) -> Option<(Duration, Owner)> {
+    pub fn take_due(&mut self, now: Duration) -> Option<(Duration, TimerOwner)> {
         let due = self.heap.peek().is_some_and(|Reverse((due, _))| *due <= now);
         due.then(|| self.heap.pop().expect("just seen").0)
     }
 }
 
-impl Reminder {
+impl ArmedTimer {
     /// Returns whether the entry that expired at `due` is the valid one, and disarms the timer if so.
     pub fn take(&mut self, due: Duration) -> bool {
         let counts = self.0 == Some(due);
@@ -62,12 +62,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_earlier_deadline_supersedes_and_a_later_one_waits_for_its_turn() {
+    fn only_an_earlier_deadline_replaces_the_armed_timer() {
         let seconds = Duration::from_secs;
-        let (mut timers, mut reminder, owner) = (Timers::default(), Reminder::default(), Owner::Tunnel(3));
-        timers.remind(owner, &mut reminder, Some(seconds(5)));
-        timers.remind(owner, &mut reminder, Some(seconds(9)));
-        timers.remind(owner, &mut reminder, Some(seconds(2)));
+        let (mut timers, mut reminder, owner) =
+            (Timers::default(), ArmedTimer::default(), TimerOwner::Tunnel(3));
+        timers.schedule(owner, &mut reminder, Some(seconds(5)));
+        timers.schedule(owner, &mut reminder, Some(seconds(9)));
+        timers.schedule(owner, &mut reminder, Some(seconds(2)));
         assert_eq!(timers.poll_timeout(), Some(seconds(2)));
         assert_eq!(timers.take_due(seconds(1)), None);
         assert_eq!(timers.take_due(seconds(9)), Some((seconds(2), owner)));

@@ -1,7 +1,7 @@
 //! The LAC side of one tunnel: setup, calls and dead peer detection (RFC 2661 §5, §6, §7.2, §7.4).
 //!
 //! The tunnel maps session IDs to subscriber indexes and does not handle PPP. It queues outgoing messages in
-//! its channel, and reports events as [`Happening`]s.
+//! its channel, and reports events as [`TunnelEvent`]s.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -14,15 +14,15 @@ use holdfast_protocol::iana::{MessageType, bearer, framing, stop_result};
 use holdfast_protocol::message::{Cdn, Iccn, Icrp, Icrq, Message, Ocrp, Scccn, Sccrp, Sccrq, StopCcn};
 use holdfast_protocol::{Secret, SessionId, TunnelId};
 
-use super::channel::{Channel, Departure, Incoming, Outgoing, Tag};
-use super::timers::Reminder;
+use super::channel::{Channel, Incoming, Outgoing, OutgoingDatagram, Tag};
+use super::timers::ArmedTimer;
 
 /// The reason of a failure after the last retransmission.
 pub const UNANSWERED: &str = "control channel unanswered";
 
 /// An event of a tunnel or one of its calls.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Happening {
+pub enum TunnelEvent {
     Up,
     /// The tunnel ended unexpectedly, with all its calls.
     Down {
@@ -60,7 +60,7 @@ pub enum State {
 
 /// Settings shared by all tunnels of a LAC.
 #[derive(Clone, Debug)]
-pub struct Traits {
+pub struct LacSettings {
     pub host_name: Vec<u8>,
     pub secret: Option<Secret>,
     /// Does not challenge the LNS.
@@ -70,7 +70,7 @@ pub struct Traits {
     pub hello_interval: Duration,
 }
 
-impl Traits {
+impl LacSettings {
     fn challenges(&self) -> bool {
         self.secret.is_some() && !self.trusting
     }
@@ -99,7 +99,7 @@ pub struct Tunnel {
     up: bool,
     /// A liveness check is waiting for the acknowledgement of its HELLO.
     pub check_pending: bool,
-    pub reminder: Reminder,
+    pub reminder: ArmedTimer,
 }
 
 impl Tunnel {
@@ -119,12 +119,12 @@ impl Tunnel {
             hello_out: false,
             up: false,
             check_pending: false,
-            reminder: Reminder::default(),
+            reminder: ArmedTimer::default(),
         }
     }
 
     /// Sends the SCCRQ. `local` must be new, `challenge` random.
-    pub fn open(&mut self, now: Duration, traits: &Traits, local: TunnelId, challenge: [u8; 16]) {
+    pub fn open(&mut self, now: Duration, traits: &LacSettings, local: TunnelId, challenge: [u8; 16]) {
         let waiting = std::mem::take(&mut self.waiting);
         *self = Self {
             waiting,
@@ -149,7 +149,7 @@ impl Tunnel {
     }
 
     /// Discards all state, as after a power loss.
-    pub fn vanish(&mut self) {
+    pub fn reset(&mut self) {
         *self = Self {
             reminder: self.reminder,
             ..Self::new(self.lac, self.remote)
@@ -167,8 +167,8 @@ impl Tunnel {
     }
 
     /// Sets a fixed retransmission interval.
-    pub fn set_repeat(&mut self, repeat: Option<Duration>) {
-        self.channel.set_repeat(repeat);
+    pub fn set_retransmit_interval(&mut self, repeat: Option<Duration>) {
+        self.channel.set_retransmit_interval(repeat);
     }
 
     /// Whether a HELLO is not acknowledged yet.
@@ -265,22 +265,22 @@ impl Tunnel {
     pub fn handle_control(
         &mut self,
         now: Duration,
-        traits: &Traits,
+        traits: &LacSettings,
         packet: &ControlPacket<'_>,
-        happenings: &mut Vec<Happening>,
+        happenings: &mut Vec<TunnelEvent>,
     ) {
         self.note_received(now);
         let (mut acknowledged, mut messages) = (Vec::new(), Vec::new());
         self.channel
             .handle_input(now, packet, &mut acknowledged, &mut messages);
         self.hello_out &= !acknowledged.contains(&Tag::Hello);
-        happenings.extend(acknowledged.into_iter().map(Happening::Acknowledged));
+        happenings.extend(acknowledged.into_iter().map(TunnelEvent::Acknowledged));
         for message in messages {
             self.handle_message(traits, &message, happenings);
         }
         if self.state == State::Closing && self.channel.is_idle() {
             self.state = State::Idle;
-            happenings.push(Happening::Closed);
+            happenings.push(TunnelEvent::Closed);
         }
     }
 
@@ -291,13 +291,13 @@ impl Tunnel {
         [self.channel.poll_timeout(), hello].into_iter().flatten().min()
     }
 
-    pub fn handle_timeout(&mut self, now: Duration, happenings: &mut Vec<Happening>) {
+    pub fn handle_timeout(&mut self, now: Duration, happenings: &mut Vec<TunnelEvent>) {
         if self.channel.handle_timeout(now).is_err() {
             let was = std::mem::replace(&mut self.state, State::Idle);
             self.channel = Channel::new();
             happenings.push(match was {
-                State::Closing => Happening::Closed,
-                _ => Happening::Down {
+                State::Closing => TunnelEvent::Closed,
+                _ => TunnelEvent::Down {
                     reason: UNANSWERED.into(),
                     stuck: true,
                 },
@@ -313,7 +313,7 @@ impl Tunnel {
     }
 
     /// The next datagram to send.
-    pub fn poll_transmit(&mut self, now: Duration) -> Option<Departure> {
+    pub fn poll_transmit(&mut self, now: Duration) -> Option<OutgoingDatagram> {
         self.channel.poll_transmit(now)
     }
 
@@ -321,14 +321,19 @@ impl Tunnel {
         self.channel.send(Outgoing::new(message, session, tag));
     }
 
-    fn handle_message(&mut self, traits: &Traits, incoming: &Incoming, happenings: &mut Vec<Happening>) {
+    fn handle_message(
+        &mut self,
+        traits: &LacSettings,
+        incoming: &Incoming,
+        happenings: &mut Vec<TunnelEvent>,
+    ) {
         let context = Context {
             secret: traits.secret.as_ref(),
             permissive: false,
         };
         let message = match Message::decode(&incoming.body, &context) {
             Ok(message) => message,
-            Err(fault) => return self.refuse(format!("malformed message: {fault}"), happenings),
+            Err(fault) => return self.fail_protocol(format!("malformed message: {fault}"), happenings),
         };
         match (self.state, message) {
             (State::WaitReply, Message::Sccrp(sccrp)) => self.handle_sccrp(traits, &sccrp, happenings),
@@ -347,7 +352,7 @@ impl Tunnel {
                 }),
             ) => {
                 if let Some((session, subscriber)) = self.call_of(incoming.session) {
-                    happenings.push(Happening::CallTaken {
+                    happenings.push(TunnelEvent::CallTaken {
                         subscriber,
                         session,
                         peer,
@@ -358,7 +363,7 @@ impl Tunnel {
                 if let Some((session, subscriber)) = self.call_of(incoming.session) {
                     self.calls.remove(&session);
                     let reason = format!("CDN {:?}", cdn.result);
-                    happenings.push(Happening::CallEnded { subscriber, reason });
+                    happenings.push(TunnelEvent::CallEnded { subscriber, reason });
                 }
             }
             // The PPP client starts with the OCRP, and the OCCN follows at once.
@@ -366,52 +371,52 @@ impl Tunnel {
             // Late answers to a tunnel that is going down or has gone.
             (State::Closing | State::Idle, _) => {}
             (State::WaitReply | State::Established, message) => {
-                self.refuse(format!("unexpected {:?}", message.message_type()), happenings);
+                self.fail_protocol(format!("unexpected {:?}", message.message_type()), happenings);
             }
         }
     }
 
-    fn handle_sccrp(&mut self, traits: &Traits, sccrp: &Sccrp, happenings: &mut Vec<Happening>) {
+    fn handle_sccrp(&mut self, traits: &LacSettings, sccrp: &Sccrp, happenings: &mut Vec<TunnelEvent>) {
         self.channel.peer = Some(sccrp.assigned_tunnel_id);
         self.channel.peer_window = sccrp.receive_window;
         if let Some(secret) = traits.secret.as_ref().filter(|_| traits.challenges()) {
             let expected = challenge::response(MessageType::Sccrp, secret, &self.challenge);
             if sccrp.response != Some(expected) {
-                return self.distrust("LNS does not know the secret".into(), happenings);
+                return self.fail_authentication("LNS does not know the secret".into(), happenings);
             }
         }
         let response = match (&sccrp.challenge, &traits.secret) {
             (None, _) => None,
             (Some(asked), Some(secret)) => Some(challenge::response(MessageType::Scccn, secret, asked)),
-            (Some(_), None) => return self.distrust("LNS wants a secret".into(), happenings),
+            (Some(_), None) => return self.fail_authentication("LNS wants a secret".into(), happenings),
         };
         self.send(&Message::Scccn(Scccn { response }), None, Tag::Plain);
         self.state = State::Established;
         self.up = true;
-        happenings.push(Happening::Up);
+        happenings.push(TunnelEvent::Up);
     }
 
     /// Closes the tunnel because tunnel authentication failed.
-    fn distrust(&mut self, reason: String, happenings: &mut Vec<Happening>) {
+    fn fail_authentication(&mut self, reason: String, happenings: &mut Vec<TunnelEvent>) {
         self.close(stop_result::NOT_AUTHORIZED);
-        happenings.push(Happening::Down { reason, stuck: false });
+        happenings.push(TunnelEvent::Down { reason, stuck: false });
     }
 
     /// Closes the tunnel because the LNS violated the protocol.
-    fn refuse(&mut self, reason: String, happenings: &mut Vec<Happening>) {
+    fn fail_protocol(&mut self, reason: String, happenings: &mut Vec<TunnelEvent>) {
         self.close(stop_result::STATE_MACHINE_ERROR);
-        happenings.push(Happening::Down { reason, stuck: false });
+        happenings.push(TunnelEvent::Down { reason, stuck: false });
     }
 
     /// Handles the LNS's StopCCN. The channel keeps acknowledging retransmissions until the tunnel is
     /// reopened.
-    fn end(&mut self, reason: String, happenings: &mut Vec<Happening>) {
+    fn end(&mut self, reason: String, happenings: &mut Vec<TunnelEvent>) {
         let was = std::mem::replace(&mut self.state, State::Idle);
         match was {
             State::Idle => {}
-            State::Closing => happenings.push(Happening::Closed),
+            State::Closing => happenings.push(TunnelEvent::Closed),
             State::WaitReply | State::Established => {
-                happenings.push(Happening::Down { reason, stuck: false });
+                happenings.push(TunnelEvent::Down { reason, stuck: false });
             }
         }
     }

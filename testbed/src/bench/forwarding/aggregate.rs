@@ -1,7 +1,7 @@
 //! `bench --aggregate`: how well an aggregate rate holds in a cluster of three, and how it is shared.
 //!
-//! Each of the sessions has a bulk flow that ignores loss and a thin flow, in both directions. The phases follow each other without
-//! a pause, and each begins with the event that it is named after.
+//! Each of the sessions has a bulk flow that ignores loss and a thin flow, in both directions. The phases
+//! follow each other without a pause, and each begins with the event that it is named after.
 
 use std::collections::HashMap;
 use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
@@ -17,7 +17,7 @@ use socket2::SockRef;
 
 use super::anchored::Kind;
 use super::anchored::lac::{self, Lac};
-use super::anchored::topology::{Bed, CORE, LNS};
+use super::anchored::topology::{CORE, ClusterTopology, LNS};
 use super::{cores, packet};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
@@ -76,7 +76,7 @@ struct Traffic {
 /// Runs all phases once.
 pub fn aggregate(program: &Path) -> Result<AggregateResult> {
     let cores = cores::Cores::divide(&cores::allowed()?, 1);
-    let mut bed = Bed::of(3, program, &cores, configuration())?;
+    let mut bed = ClusterTopology::with_members(3, program, &cores, configuration())?;
     let mut lac = Lac::dial(&bed, Kind::Plain)?;
     let traffic = Traffic::new(&bed, &mut lac)?;
     cores::pin(&cores.others)?;
@@ -105,7 +105,7 @@ fn rates(rate: u32) -> String {
     format!("rate_up = '{rate}M'\nrate_down = '{rate}M'\n")
 }
 
-fn phases(bed: &mut Bed, traffic: &Traffic) -> Result<Vec<Row>> {
+fn phases(bed: &mut ClusterTopology, traffic: &Traffic) -> Result<Vec<Row>> {
     let mut rows = Vec::new();
     let mut phase = |name, rate, event: &mut dyn FnMut() -> Result<()>| -> Result<()> {
         let start = Instant::now();
@@ -133,7 +133,7 @@ fn phases(bed: &mut Bed, traffic: &Traffic) -> Result<Vec<Row>> {
         .expect("nothing panics with the counts locked") = Default::default();
     phase("reload to half the rate", RATE / 2, &mut || Ok(()))?;
     traffic.route(bed, &[3, 1, 2])?;
-    let partition = |bed: &Bed, verb| {
+    let partition = |bed: &ClusterTopology, verb| {
         ["1", "2"].into_iter().try_for_each(|id| {
             bed.members[2]
                 .namespace
@@ -161,7 +161,7 @@ fn phases(bed: &mut Bed, traffic: &Traffic) -> Result<Vec<Row>> {
 }
 
 impl Traffic {
-    fn new(bed: &Bed, lac: &mut Lac) -> Result<Self> {
+    fn new(bed: &ClusterTopology, lac: &mut Lac) -> Result<Self> {
         let core = bed.bind(CORE)?;
         let to = SocketAddrV4::new(CORE, core.local_addr()?.port());
         let upstream = SIZES.map(|bytes| {
@@ -185,7 +185,7 @@ impl Traffic {
 
     /// Routes the subscribers' downstream traffic round-robin to `members`, and all upstream traffic to the
     /// first member.
-    fn route(&self, bed: &Bed, members: &[u8]) -> Result<()> {
+    fn route(&self, bed: &ClusterTopology, members: &[u8]) -> Result<()> {
         let routes = [LNS.ip()]
             .into_iter()
             .chain(&self.subscribers)
@@ -216,14 +216,14 @@ impl Traffic {
                     .for_each(|counts| counts.thin_sent += u64::from(has_thin));
             }
             while let Ok((length, std::net::SocketAddr::V4(from))) = core.recv_from(&mut buffer) {
-                counts[0].note(*from.ip(), length + packet::HEADERS);
+                counts[0].record(*from.ip(), length + packet::HEADERS);
             }
             while let Ok(length) = lac.recv(&mut buffer) {
                 let inner = packet::inner_packet(&buffer[..length]);
                 if let Some((inner, to)) =
                     inner.and_then(|inner| Some((inner, inner.get(16..)?.first_chunk::<4>()?)))
                 {
-                    counts[1].note((*to).into(), inner.len());
+                    counts[1].record((*to).into(), inner.len());
                 }
             }
         }
@@ -270,7 +270,7 @@ impl Traffic {
 }
 
 impl Counts {
-    fn note(&mut self, subscriber: Ipv4Addr, bytes: usize) {
+    fn record(&mut self, subscriber: Ipv4Addr, bytes: usize) {
         if let Some(size) = SIZES.iter().position(|size| *size == bytes) {
             self.arrived.entry(subscriber).or_default()[size] += 1;
         }

@@ -1,7 +1,8 @@
-//! The packet rates of anchored sessions (sequence numbers, MPPE) in a cluster, compared with plain sessions in the same run.
+//! The packet rates of anchored sessions (sequence numbers, MPPE) in a cluster, compared with plain sessions
+//! in the same run.
 //!
-//! MPPE cannot be measured by overloading the node, because a session does not survive the loss of thousands of packets in a
-//! row. The generator therefore keeps a fixed number of packets in flight.
+//! MPPE cannot be measured by overloading the node, because a session does not survive the loss of thousands
+//! of packets in a row. The generator therefore keeps a fixed number of packets in flight.
 
 pub(super) mod lac;
 pub(super) mod topology;
@@ -14,10 +15,10 @@ use std::time::{Duration, Instant};
 use serde::Serialize;
 
 use self::lac::Lac;
-use self::topology::{Bed, CORE, LNS};
-use super::load::{Lane, Load, Message};
+use self::topology::{CORE, ClusterTopology, LNS};
+use super::load::{Load, Message, SocketLoad};
 use super::results::Range;
-use super::table::short;
+use super::table::format_si;
 use super::topology::SINK;
 use super::{cores, packet};
 
@@ -86,7 +87,7 @@ pub struct AnchoredResult {
 /// Measures every case `rounds` times, alternately.
 pub fn anchored(program: &Path, rounds: usize) -> Result<AnchoredResult> {
     let cores = cores::Cores::divide(&cores::allowed()?, 1);
-    let bed = Bed::build(program, &cores)?;
+    let bed = ClusterTopology::build(program, &cores)?;
     let lacs = [Kind::Plain, Kind::Sequenced, Kind::Mppe].map(|kind| Lac::dial(&bed, kind));
     let mut lacs = lacs.into_iter().collect::<Result<Vec<_>>>()?;
     let core = bed.bind(CORE)?;
@@ -132,7 +133,7 @@ fn cases() -> Vec<Case> {
     cases
 }
 
-fn measure(bed: &Bed, lac: &mut Lac, core: &UdpSocket, case: Case) -> Result<Reading> {
+fn measure(bed: &ClusterTopology, lac: &mut Lac, core: &UdpSocket, case: Case) -> Result<Reading> {
     let [owner, other] = bed.owner_and_other(lac.name())?;
     bed.route_to(if case.passed { other } else { owner })?;
     let mut load = |packets| load(lac, core, case, packets);
@@ -140,7 +141,7 @@ fn measure(bed: &Bed, lac: &mut Lac, core: &UdpSocket, case: Case) -> Result<Rea
     drop(payload_of_one(bed, &load(1)?));
     let payload = payload_of_one(bed, &load(1)?)?;
     let load = load(PACKETS)?;
-    let cpu = || -> Result<_> { Ok([owner.ran()?, other.ran()?]) };
+    let cpu = || -> Result<_> { Ok([owner.cpu_time()?, other.cpu_time()?]) };
     let (before, cpu_before, start) = (bed.arrived()?, cpu()?, Instant::now());
     let arrived = load.run_in_window(PACKETS, WINDOW, STALL, || Ok((bed.arrived()? - before) / payload))?;
     let (seconds, cpu_after) = (start.elapsed().as_secs_f64(), cpu()?);
@@ -151,8 +152,8 @@ fn measure(bed: &Bed, lac: &mut Lac, core: &UdpSocket, case: Case) -> Result<Rea
     })
 }
 
-/// The bytes by which [`Bed::arrived`] grows for one packet of this load.
-fn payload_of_one(bed: &Bed, load: &Load) -> Result<u64> {
+/// The bytes by which [`ClusterTopology::arrived`] grows for one packet of this load.
+fn payload_of_one(bed: &ClusterTopology, load: &Load) -> Result<u64> {
     let before = bed.arrived()?;
     load.run_in_window(1, 1, 10 * STALL, || Ok(u64::from(bed.arrived()? > before)))?;
     std::thread::sleep(Duration::from_millis(20));
@@ -179,7 +180,7 @@ fn load(lac: &mut Lac, core: &UdpSocket, case: Case, packets: u64) -> Result<Loa
         (core, lac.addresses().map(message).collect())
     };
     Ok(Load {
-        lanes: vec![Lane {
+        lanes: vec![SocketLoad {
             socket: socket.try_clone()?,
             messages,
         }],
@@ -236,7 +237,7 @@ impl fmt::Display for AnchoredResult {
                 format!("{sessions:?}").to_lowercase(),
                 if row.case.upstream { "up" } else { "down" },
                 if row.case.passed { "other node" } else { "owner" },
-                short(rate),
+                format_si(rate),
                 rate * bytes as f64 * 8.0 / 1e6,
                 row.owner_cpu_ns,
                 row.other_cpu_ns,

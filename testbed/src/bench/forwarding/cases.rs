@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::server::Kind;
+use super::server::ServerKind;
 
 /// `Up` is towards the core, `Down` is towards the subscribers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,14 +22,14 @@ impl fmt::Display for Direction {
 
 /// How the generator sends UDP load. A case uses only one mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum Sending {
+pub enum SendMode {
     /// Single datagrams, as a router sends them; each belongs to the next session
     Plain,
     /// Bursts sent with UDP_SEGMENT; each burst belongs to the next session
     Gso,
 }
 
-impl fmt::Display for Sending {
+impl fmt::Display for SendMode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Plain => "plain",
@@ -68,14 +68,14 @@ impl fmt::Display for Size {
 
 /// The background load during a latency measurement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Beside {
+pub enum BackgroundLoad {
     /// No load, only the 1,000 probes per second.
     Nothing,
     /// Load at half the rate that the same server reached in this direction.
     HalfPeak,
 }
 
-impl fmt::Display for Beside {
+impl fmt::Display for BackgroundLoad {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Nothing => "1k",
@@ -86,7 +86,7 @@ impl fmt::Display for Beside {
 
 /// A case that loops single packets through the server, to reach rates that no generator can offer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Wheel {
+pub struct LoopCase {
     pub direction: Direction,
     /// Size of an inner packet.
     pub octets: u16,
@@ -96,7 +96,7 @@ pub struct Wheel {
     pub ipv6: bool,
 }
 
-impl fmt::Display for Wheel {
+impl fmt::Display for LoopCase {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let version = if self.ipv6 { "-ipv6" } else { "" };
         let Self {
@@ -111,10 +111,10 @@ impl fmt::Display for Wheel {
 
 /// One benchmark case, which is measured on each server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Cell {
+pub enum BenchCase {
     Udp {
         direction: Direction,
-        sending: Sending,
+        sending: SendMode,
         size: Size,
         sessions: usize,
     },
@@ -124,16 +124,16 @@ pub enum Cell {
     },
     Latency {
         direction: Direction,
-        beside: Beside,
+        beside: BackgroundLoad,
     },
-    Wheel(Wheel),
+    Wheel(LoopCase),
     /// Setup rate in sessions per second.
     Setup {
         tunnels: u32,
         /// Whether Holdfast uses RADIUS. l2tpns always does.
         radius: bool,
     },
-    /// Rate limit accuracy: the throughput when the load exceeds the limit, with packets of [`RATE_OCTETS`]
+    /// Rate limit accuracy: the throughput when the load exceeds the limit, with packets of [`RATE_PACKET_BYTES`]
     /// bytes.
     Rate {
         direction: Direction,
@@ -142,7 +142,7 @@ pub enum Cell {
     Memory,
 }
 
-impl fmt::Display for Cell {
+impl fmt::Display for BenchCase {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Udp {
@@ -165,7 +165,7 @@ impl fmt::Display for Cell {
 
 /// Cases that share one server configuration and run without a server restart.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Stage {
+pub struct CaseGroup {
     /// Prefix of the case names. Empty for the default configuration.
     pub name: &'static str,
     /// Number of CPU cores for the server, which is also Holdfast's number of shards.
@@ -178,24 +178,24 @@ pub struct Stage {
     /// Whether to compare Holdfast switching all sessions to a next LNS with Holdfast terminating them.
     pub forwards: bool,
     /// The servers to compare in a fast path group. Empty in other groups.
-    pub fast: &'static [Kind],
-    pub cells: Vec<Cell>,
+    pub fast: &'static [ServerKind],
+    pub cells: Vec<BenchCase>,
 }
 
-impl Stage {
-    pub fn has_wheels(&self) -> bool {
-        self.cells.iter().any(|cell| matches!(cell, Cell::Wheel(_)))
+impl CaseGroup {
+    pub fn has_loop_cases(&self) -> bool {
+        self.cells.iter().any(|cell| matches!(cell, BenchCase::Wheel(_)))
     }
 
     /// Whether any case uses inner IPv6 packets.
     pub fn has_ipv6(&self) -> bool {
         self.cells
             .iter()
-            .any(|cell| matches!(cell, Cell::Wheel(Wheel { ipv6: true, .. })))
+            .any(|cell| matches!(cell, BenchCase::Wheel(LoopCase { ipv6: true, .. })))
     }
 
     /// Returns the full name of a case in this group.
-    pub fn name_of(&self, cell: &Cell) -> String {
+    pub fn name_of(&self, cell: &BenchCase) -> String {
         self.prefixed(&cell.to_string())
     }
 
@@ -209,7 +209,7 @@ impl Stage {
     }
 
     /// Keeps only the cases whose name contains one of the patterns.
-    pub fn keep(&mut self, patterns: &[String]) {
+    pub fn retain_matching(&mut self, patterns: &[String]) {
         let named = self.clone();
         self.cells.retain(|cell| {
             let name = named.name_of(cell);
@@ -218,16 +218,16 @@ impl Stage {
     }
 }
 
-const BOTH: [Direction; 2] = [Direction::Up, Direction::Down];
+const BOTH_DIRECTIONS: [Direction; 2] = [Direction::Up, Direction::Down];
 
 /// Returns the eight cases of `--quick`.
-pub fn quick(sending: Sending) -> Vec<Stage> {
+pub fn quick(sending: SendMode) -> Vec<CaseGroup> {
     let mut cells = Vec::new();
     for size in [64, 1400] {
         cells.extend(udp(sending, Size::Octets(size), 1));
     }
     cells.extend(tcp(1));
-    let plain = Stage {
+    let plain = CaseGroup {
         name: "",
         cores: 1,
         sessions: 1,
@@ -237,12 +237,12 @@ pub fn quick(sending: Sending) -> Vec<Stage> {
         fast: &[],
         cells,
     };
-    let fast = Stage {
+    let fast = CaseGroup {
         name: "fast",
         sessions: 100,
         tunnels: 10,
-        fast: &[Kind::Fast],
-        cells: wheels(&[64], 100, false),
+        fast: &[ServerKind::Fast],
+        cells: loop_cases(&[64], 100, false),
         ..plain.clone()
     };
     vec![plain, fast]
@@ -250,8 +250,8 @@ pub fn quick(sending: Sending) -> Vec<Stage> {
 
 /// Returns the names of the `--quick` cases for the test suite: first those for both servers, then those for
 /// the fast path.
-pub fn quick_cells() -> [Vec<String>; 2] {
-    let stages = quick(Sending::Plain);
+pub fn quick_case_names() -> [Vec<String>; 2] {
+    let stages = quick(SendMode::Plain);
     [false, true].map(|is_fast| {
         let meant = stages.iter().filter(|stage| stage.fast.is_empty() != is_fast);
         meant
@@ -261,47 +261,47 @@ pub fn quick_cells() -> [Vec<String>; 2] {
 }
 
 /// Returns all cases.
-pub fn full() -> Vec<Stage> {
+pub fn full() -> Vec<CaseGroup> {
     vec![
         one_core(),
         several_cores("2-shards", 2),
         several_cores("3-shards", 3),
-        crowd(),
+        many_sessions(),
         shaped(),
-        forwarded(),
+        tunnel_switching(),
         fast(),
         version_3(),
-        fast_crowd(),
+        fast_many_sessions(),
         fast_latency(),
         at_rate("rate-1M", 1, 1),
         at_rate("rate-10M", 10, 1),
         at_rate("rate-100M", 100, 1),
         at_rate("rate-1G", 1_000, 1),
         at_rate("rate-1M-s1000", 1, 1_000),
-        control(),
+        setup_rates(),
     ]
 }
 
-/// Sessions in the large-table groups. l2tpns supports at most [`L2TPNS_CROWD`].
-const CROWD: u32 = 100_000;
-pub const L2TPNS_CROWD: u32 = 60_000 - 1;
+/// Sessions in the large-table groups. l2tpns supports at most [`L2TPNS_MAX_SESSIONS`].
+const MANY_SESSIONS: u32 = 100_000;
+pub const L2TPNS_MAX_SESSIONS: u32 = 60_000 - 1;
 
-fn one_core() -> Stage {
+fn one_core() -> CaseGroup {
     let mut cells = Vec::new();
-    for sending in [Sending::Plain, Sending::Gso] {
+    for sending in [SendMode::Plain, SendMode::Gso] {
         for size in [64, 100, 512, 1400] {
             for sessions in [1, 100, 1000] {
                 cells.extend(udp(sending, Size::Octets(size), sessions));
             }
         }
     }
-    cells.extend(udp(Sending::Plain, Size::Mix, 1000));
+    cells.extend(udp(SendMode::Plain, Size::Mix, 1000));
     cells.extend(tcp(1));
     cells.extend(tcp(8));
-    for beside in [Beside::Nothing, Beside::HalfPeak] {
-        cells.extend(BOTH.map(|direction| Cell::Latency { direction, beside }));
+    for beside in [BackgroundLoad::Nothing, BackgroundLoad::HalfPeak] {
+        cells.extend(BOTH_DIRECTIONS.map(|direction| BenchCase::Latency { direction, beside }));
     }
-    Stage {
+    CaseGroup {
         name: "",
         cores: 1,
         sessions: 1000,
@@ -313,9 +313,9 @@ fn one_core() -> Stage {
     }
 }
 
-fn several_cores(name: &'static str, cores: usize) -> Stage {
+fn several_cores(name: &'static str, cores: usize) -> CaseGroup {
     let mut cells = Vec::new();
-    for sending in [Sending::Plain, Sending::Gso] {
+    for sending in [SendMode::Plain, SendMode::Gso] {
         for size in [64, 1400] {
             for sessions in [1, 1000] {
                 cells.extend(udp(sending, Size::Octets(size), sessions));
@@ -324,7 +324,7 @@ fn several_cores(name: &'static str, cores: usize) -> Stage {
     }
     cells.extend(tcp(1));
     cells.extend(tcp(8));
-    Stage {
+    CaseGroup {
         name,
         cores,
         sessions: 1000,
@@ -337,31 +337,31 @@ fn several_cores(name: &'static str, cores: usize) -> Stage {
 }
 
 /// Cases with 1,000 active sessions among 100,000.
-fn crowd() -> Stage {
+fn many_sessions() -> CaseGroup {
     let mut cells = Vec::new();
     for size in [64, 1400] {
-        cells.extend(udp(Sending::Plain, Size::Octets(size), 1000));
+        cells.extend(udp(SendMode::Plain, Size::Octets(size), 1000));
     }
-    Stage {
+    CaseGroup {
         name: "crowd",
         cores: 1,
-        sessions: CROWD,
+        sessions: MANY_SESSIONS,
         tunnels: 200,
         rate: None,
         forwards: false,
         fast: &[],
-        cells: [vec![Cell::Memory], cells].concat(),
+        cells: [vec![BenchCase::Memory], cells].concat(),
     }
 }
 
 /// A rate limit in Mbit/s that no session reaches.
-pub const UNREACHED: u32 = 10_000;
+pub const UNREACHABLE_RATE: u32 = 10_000;
 /// Packet size in the rate limit cases.
-pub const RATE_OCTETS: u16 = 1400;
+pub const RATE_PACKET_BYTES: u16 = 1400;
 
 /// Cases for rate limit accuracy, with every session at its limit.
-fn at_rate(name: &'static str, rate: u32, sessions: u32) -> Stage {
-    Stage {
+fn at_rate(name: &'static str, rate: u32, sessions: u32) -> CaseGroup {
+    CaseGroup {
         name,
         cores: 1,
         sessions,
@@ -369,24 +369,26 @@ fn at_rate(name: &'static str, rate: u32, sessions: u32) -> Stage {
         rate: Some(rate),
         forwards: false,
         fast: &[],
-        cells: BOTH.map(|direction| Cell::Rate { direction }).to_vec(),
+        cells: BOTH_DIRECTIONS
+            .map(|direction| BenchCase::Rate { direction })
+            .to_vec(),
     }
 }
 
 /// Cases for the overhead of rate limiting: single-core UDP with and without a limit.
-fn shaped() -> Stage {
+fn shaped() -> CaseGroup {
     let mut cells = Vec::new();
-    for sending in [Sending::Plain, Sending::Gso] {
+    for sending in [SendMode::Plain, SendMode::Gso] {
         for size in [64, 1400] {
             cells.extend(udp(sending, Size::Octets(size), 1000));
         }
     }
-    Stage {
+    CaseGroup {
         name: "shaped",
         cores: 1,
         sessions: 1000,
         tunnels: 100,
-        rate: Some(UNREACHED),
+        rate: Some(UNREACHABLE_RATE),
         forwards: false,
         fast: &[],
         cells,
@@ -394,9 +396,13 @@ fn shaped() -> Stage {
 }
 
 /// Cases for tunnel switching, towards the next LNS only. The return direction takes the same code path.
-fn forwarded() -> Stage {
-    let sizes = [(Sending::Plain, 64), (Sending::Plain, 1400), (Sending::Gso, 1400)];
-    Stage {
+fn tunnel_switching() -> CaseGroup {
+    let sizes = [
+        (SendMode::Plain, 64),
+        (SendMode::Plain, 1400),
+        (SendMode::Gso, 1400),
+    ];
+    CaseGroup {
         name: "forwarded",
         cores: 1,
         sessions: 1000,
@@ -405,7 +411,7 @@ fn forwarded() -> Stage {
         forwards: true,
         fast: &[],
         cells: sizes
-            .map(|(sending, octets)| Cell::Udp {
+            .map(|(sending, octets)| BenchCase::Udp {
                 direction: Direction::Up,
                 sending,
                 size: Size::Octets(octets),
@@ -416,8 +422,8 @@ fn forwarded() -> Stage {
 }
 
 /// Cases that compare the fast path with the slow path, l2tpns and plain kernel routing.
-fn fast() -> Stage {
-    Stage {
+fn fast() -> CaseGroup {
+    CaseGroup {
         name: "fast",
         cores: 1,
         sessions: 1000,
@@ -425,58 +431,72 @@ fn fast() -> Stage {
         rate: None,
         forwards: false,
         fast: &[
-            Kind::Holdfast,
-            Kind::Fast,
-            Kind::Ruled,
-            Kind::L2tpns,
-            Kind::Kernel,
+            ServerKind::Holdfast,
+            ServerKind::Fast,
+            ServerKind::Ruled,
+            ServerKind::L2tpns,
+            ServerKind::Kernel,
         ],
-        cells: [false, true].map(|ipv6| wheels(&[64, 1400], 1000, ipv6)).concat(),
+        cells: [false, true]
+            .map(|ipv6| loop_cases(&[64, 1400], 1000, ipv6))
+            .concat(),
     }
 }
 
 /// Cases that compare L2TPv3 with L2TPv2, on the fast path and the slow path.
-fn version_3() -> Stage {
-    Stage {
+fn version_3() -> CaseGroup {
+    CaseGroup {
         name: "l2tpv3",
-        fast: &[Kind::Holdfast, Kind::V3, Kind::Fast, Kind::FastV3],
-        cells: wheels(&[64, 1400], 1000, false),
+        fast: &[
+            ServerKind::Holdfast,
+            ServerKind::V3,
+            ServerKind::Fast,
+            ServerKind::FastV3,
+        ],
+        cells: loop_cases(&[64, 1400], 1000, false),
         ..fast()
     }
 }
 
 /// Fast path cases with 4,000 active sessions among 100,000.
-fn fast_crowd() -> Stage {
-    Stage {
+fn fast_many_sessions() -> CaseGroup {
+    CaseGroup {
         name: "fast-crowd",
         cores: 1,
-        sessions: CROWD,
+        sessions: MANY_SESSIONS,
         tunnels: 200,
         rate: None,
         forwards: false,
-        fast: &[Kind::Holdfast, Kind::Fast, Kind::L2tpns, Kind::Kernel],
-        cells: wheels(&[64, 1400], 4000, false),
+        fast: &[
+            ServerKind::Holdfast,
+            ServerKind::Fast,
+            ServerKind::L2tpns,
+            ServerKind::Kernel,
+        ],
+        cells: loop_cases(&[64, 1400], 4000, false),
     }
 }
 
-fn fast_latency() -> Stage {
-    let beside = Beside::Nothing;
-    Stage {
+fn fast_latency() -> CaseGroup {
+    let beside = BackgroundLoad::Nothing;
+    CaseGroup {
         name: "fast",
         cores: 1,
         sessions: 1,
         tunnels: 1,
         rate: None,
         forwards: false,
-        fast: &[Kind::Holdfast, Kind::Fast],
-        cells: BOTH.map(|direction| Cell::Latency { direction, beside }).to_vec(),
+        fast: &[ServerKind::Holdfast, ServerKind::Fast],
+        cells: BOTH_DIRECTIONS
+            .map(|direction| BenchCase::Latency { direction, beside })
+            .to_vec(),
     }
 }
 
-fn wheels(sizes: &[u16], sessions: usize, ipv6: bool) -> Vec<Cell> {
+fn loop_cases(sizes: &[u16], sessions: usize, ipv6: bool) -> Vec<BenchCase> {
     let cells = sizes.iter().flat_map(|&octets| {
-        BOTH.map(|direction| {
-            Cell::Wheel(Wheel {
+        BOTH_DIRECTIONS.map(|direction| {
+            BenchCase::Wheel(LoopCase {
                 direction,
                 octets,
                 sessions,
@@ -487,8 +507,8 @@ fn wheels(sizes: &[u16], sessions: usize, ipv6: bool) -> Vec<Cell> {
     cells.collect()
 }
 
-fn control() -> Stage {
-    Stage {
+fn setup_rates() -> CaseGroup {
+    CaseGroup {
         name: "",
         cores: 1,
         sessions: 0,
@@ -497,13 +517,13 @@ fn control() -> Stage {
         forwards: false,
         fast: &[],
         cells: [(1, false), (100, false), (1, true), (100, true)]
-            .map(|(tunnels, radius)| Cell::Setup { tunnels, radius })
+            .map(|(tunnels, radius)| BenchCase::Setup { tunnels, radius })
             .to_vec(),
     }
 }
 
-fn udp(sending: Sending, size: Size, sessions: usize) -> [Cell; 2] {
-    BOTH.map(|direction| Cell::Udp {
+fn udp(sending: SendMode, size: Size, sessions: usize) -> [BenchCase; 2] {
+    BOTH_DIRECTIONS.map(|direction| BenchCase::Udp {
         direction,
         sending,
         size,
@@ -511,8 +531,8 @@ fn udp(sending: Sending, size: Size, sessions: usize) -> [Cell; 2] {
     })
 }
 
-fn tcp(flows: u32) -> [Cell; 2] {
-    BOTH.map(|direction| Cell::Tcp { direction, flows })
+fn tcp(flows: u32) -> [BenchCase; 2] {
+    BOTH_DIRECTIONS.map(|direction| BenchCase::Tcp { direction, flows })
 }
 
 #[cfg(test)]
@@ -522,7 +542,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_unique_and_patterns_pick_by_them() {
+    fn case_names_are_unique_and_selected_by_pattern() {
         let stages = full();
         let names: Vec<String> = stages
             .iter()
@@ -531,7 +551,7 @@ mod tests {
         let unique: BTreeSet<&String> = names.iter().collect();
         assert_eq!(unique.len(), names.len());
         let mut stage = several_cores("2-shards", 2);
-        stage.keep(&["2-shards/udp-up-gso-64".to_owned()]);
+        stage.retain_matching(&["2-shards/udp-up-gso-64".to_owned()]);
         let kept: Vec<String> = stage.cells.iter().map(|cell| stage.name_of(cell)).collect();
         assert_eq!(
             kept,
@@ -540,7 +560,7 @@ mod tests {
     }
 
     #[test]
-    fn quick_is_eight_cells() {
+    fn quick_run_has_eight_cases() {
         let both = [
             "udp-up-plain-64-s1",
             "udp-down-plain-64-s1",
@@ -550,11 +570,11 @@ mod tests {
             "tcp-down-f1",
         ];
         let fast = ["fast/wheel-up-64-s100", "fast/wheel-down-64-s100"];
-        assert_eq!(quick_cells(), [both.to_vec(), fast.to_vec()]);
+        assert_eq!(quick_case_names(), [both.to_vec(), fast.to_vec()]);
     }
 
     #[test]
-    fn the_mix_is_seven_to_four_to_one() {
+    fn size_mix_has_ratio_7_4_1() {
         let sequence = Size::Mix.sequence();
         let count = |octets| sequence.iter().filter(|size| **size == octets).count();
         assert_eq!([count(64), count(576), count(1400)], [7, 4, 1]);

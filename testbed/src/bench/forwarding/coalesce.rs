@@ -9,7 +9,7 @@
 //! Only the first segment's checksum is verified, and the kernel computes a new one. The server's own tests
 //! cover the other checksums.
 
-use super::packet::tcp_checksum_holds;
+use super::packet::tcp_checksum_is_valid;
 
 /// Size of `virtio_net_hdr` in bytes.
 pub const VNET_HEADER: usize = 10;
@@ -30,7 +30,7 @@ const PSH: u8 = 0x08;
 
 /// The leading segments of the input that are coalesced into one packet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Run {
+pub struct SegmentRun {
     pub packets: usize,
     /// The `virtio_net_hdr`, IPv4 and TCP headers that precede the payloads. Only `virtio_net_hdr` for a
     /// packet that is not coalesced.
@@ -45,8 +45,8 @@ pub struct Run {
 pub struct WrongChecksum;
 
 /// Returns the run that starts with the first packet. `packets` must not be empty.
-pub fn first_run(packets: &[&[u8]]) -> Result<Run, WrongChecksum> {
-    let alone = Run {
+pub fn first_run(packets: &[&[u8]]) -> Result<SegmentRun, WrongChecksum> {
+    let alone = SegmentRun {
         packets: 1,
         header: vec![0; VNET_HEADER],
         skip: 0,
@@ -69,10 +69,10 @@ pub fn first_run(packets: &[&[u8]]) -> Result<Run, WrongChecksum> {
     if count == 1 {
         return Ok(alone);
     }
-    if !tcp_checksum_holds(packets[0]) {
+    if !tcp_checksum_is_valid(packets[0]) {
         return Err(WrongChecksum);
     }
-    Ok(Run {
+    Ok(SegmentRun {
         packets: count,
         header: header(&first, &last, total),
         skip: first.headers,
@@ -179,13 +179,13 @@ mod tests {
         packet
     }
 
-    fn run_of(packets: &[Vec<u8>]) -> Run {
+    fn run_of(packets: &[Vec<u8>]) -> SegmentRun {
         let packets: Vec<&[u8]> = packets.iter().map(Vec::as_slice).collect();
         first_run(&packets).unwrap()
     }
 
     #[test]
-    fn segments_in_sequence_become_one_packet_as_if_it_had_been_sent_so() {
+    fn consecutive_segments_are_coalesced_into_one_valid_packet() {
         let parts = [
             segment(80, 1000, ACK, b"abcd"),
             segment(80, 1004, ACK, b"efgh"),
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_belong_together_stays_apart() {
+    fn mismatched_segments_are_not_coalesced() {
         let first = segment(80, 1000, ACK, b"abcd");
         let mut other_window = segment(80, 1004, ACK, b"efgh");
         other_window[35] = 1;
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_is_bounded() {
+    fn coalesced_packet_fits_the_maximum_ip_size() {
         let payload = vec![7; 1348];
         let many: Vec<Vec<u8>> = (0..100)
             .map(|number| segment(80, number * 1348, ACK, &payload))

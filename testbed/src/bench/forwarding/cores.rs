@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_server_has_cores_of_its_own_while_there_are_any() {
+    fn server_gets_dedicated_cores_if_there_are_enough() {
         let divided = |all: &[usize], wanted| {
             let cores = Cores::divide(all, wanted);
             (cores.server, cores.others)

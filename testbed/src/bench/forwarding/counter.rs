@@ -22,7 +22,7 @@ pub struct Counter {
 
 /// Receive counters of an interface.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Arrived {
+pub struct RxCounts {
     pub octets: u64,
     /// A super-packet counts as one packet.
     pub packets: u64,
@@ -30,7 +30,7 @@ pub struct Arrived {
     pub dropped: u64,
 }
 
-impl Arrived {
+impl RxCounts {
     pub fn since(self, before: Self) -> Self {
         Self {
             octets: self.octets - before.octets,
@@ -55,7 +55,7 @@ impl Counter {
         })
     }
 
-    pub fn read(&self) -> Result<Arrived> {
+    pub fn read(&self) -> Result<RxCounts> {
         let mut text = String::new();
         let mut file = self.file.lock().expect("nobody panics with it");
         file.rewind()
@@ -67,13 +67,13 @@ impl Counter {
 }
 
 /// Parses an interface's receive counters from `/proc/net/dev`.
-fn parse(text: &str, interface: &str) -> Option<Arrived> {
+fn parse(text: &str, interface: &str) -> Option<RxCounts> {
     let lines = text.lines().filter_map(|line| line.split_once(':'));
     let (_, counts) = lines.into_iter().find(|(name, _)| name.trim() == interface)?;
     let mut counts = counts.split_whitespace().map(|count| count.parse().ok());
     let (octets, packets) = (counts.next()??, counts.next()??);
     let dropped = counts.nth(1)??;
-    Some(Arrived {
+    Some(RxCounts {
         octets,
         packets,
         dropped,
@@ -90,11 +90,11 @@ mod tests {
         eth0: 10084     2    0    5    0     0          0         0     9999      88    0    7\n";
 
     #[test]
-    fn the_receive_side_of_the_interface_is_read() {
+    fn receive_counters_are_parsed() {
         let arrived = parse(TEXT, "eth0").unwrap();
         assert_eq!(
             arrived,
-            Arrived {
+            RxCounts {
                 octets: 10084,
                 packets: 2,
                 dropped: 5

@@ -7,11 +7,11 @@ use std::time::Duration;
 use holdfast_host::{Error, Result};
 
 /// USER_HZ, which is 100 on all supported architectures.
-const TICKS_A_SECOND: f64 = 100.0;
+const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Cumulative CPU time in seconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Used {
+pub struct CpuTime {
     /// The process's time in user space. `system` is its time in the kernel.
     pub user: f64,
     pub system: f64,
@@ -19,14 +19,14 @@ pub struct Used {
     pub machine: f64,
 }
 
-impl Used {
+impl CpuTime {
     /// Reads the current totals.
     pub fn now(pid: u32) -> Result<Self> {
         let read = |path: String| fs::read_to_string(&path).map_err(|source| Error::io(&path, source));
-        let (user, system) = process(&read(format!("/proc/{pid}/stat"))?)
+        let (user, system) = parse_process_times(&read(format!("/proc/{pid}/stat"))?)
             .ok_or_else(|| Error::unmet("no times in /proc/PID/stat"))?;
-        let machine =
-            machine(&read("/proc/stat".into())?).ok_or_else(|| Error::unmet("no times in /proc/stat"))?;
+        let machine = parse_busy_time(&read("/proc/stat".into())?)
+            .ok_or_else(|| Error::unmet("no times in /proc/stat"))?;
         Ok(Self {
             user,
             system,
@@ -56,7 +56,7 @@ fn niceness(stat: &str) -> Option<i32> {
 }
 
 /// Returns the CPU time of all threads of a process, with nanosecond resolution.
-pub fn ran(pid: u32) -> Result<Duration> {
+pub fn process_cpu_time(pid: u32) -> Result<Duration> {
     let path = format!("/proc/{pid}/task");
     let threads = fs::read_dir(&path).map_err(|source| Error::io(&path, source))?;
     // The time of threads that have exited is not included.
@@ -69,17 +69,17 @@ pub fn ran(pid: u32) -> Result<Duration> {
 
 /// Cumulative busy and total ticks of a set of cores.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Cores {
+pub struct CoreTicks {
     busy: f64,
     all: f64,
 }
 
-impl Cores {
+impl CoreTicks {
     /// Reads the current totals.
     pub fn now(cores: &[usize]) -> Result<Self> {
         let path = "/proc/stat";
         let stat = fs::read_to_string(path).map_err(|source| Error::io(path, source))?;
-        Ok(of_cores(&stat, cores))
+        Ok(parse_core_ticks(&stat, cores))
     }
 
     /// Returns the cores' utilization since `before`, in percent.
@@ -88,8 +88,8 @@ impl Cores {
     }
 }
 
-fn of_cores(stat: &str, cores: &[usize]) -> Cores {
-    let mut sum = Cores::default();
+fn parse_core_ticks(stat: &str, cores: &[usize]) -> CoreTicks {
+    let mut sum = CoreTicks::default();
     for line in stat.lines() {
         let Some((name, rest)) = line.split_once(' ') else {
             continue;
@@ -112,24 +112,24 @@ fn of_cores(stat: &str, cores: &[usize]) -> Cores {
 }
 
 /// Parses utime and stime from `/proc/PID/stat`, whose second field may contain any character.
-fn process(stat: &str) -> Option<(f64, f64)> {
+fn parse_process_times(stat: &str) -> Option<(f64, f64)> {
     let (_, rest) = stat.rsplit_once(") ")?;
     let mut fields = rest.split_whitespace();
     let user: f64 = fields.nth(11)?.parse().ok()?;
     let system: f64 = fields.next()?.parse().ok()?;
-    Some((user / TICKS_A_SECOND, system / TICKS_A_SECOND))
+    Some((user / TICKS_PER_SECOND, system / TICKS_PER_SECOND))
 }
 
 /// Parses the busy time from `/proc/stat`. Excludes idle, iowait and the guest columns, which other columns
 /// already include.
-fn machine(stat: &str) -> Option<f64> {
+fn parse_busy_time(stat: &str) -> Option<f64> {
     let line = stat.lines().next()?.strip_prefix("cpu ")?;
     let ticks: Vec<f64> = line
         .split_whitespace()
         .map_while(|field| field.parse().ok())
         .collect();
     let [user, nice, system, _idle, _iowait, irq, softirq, steal] = *ticks.first_chunk()?;
-    Some((user + nice + system + irq + softirq + steal) / TICKS_A_SECOND)
+    Some((user + nice + system + irq + softirq + steal) / TICKS_PER_SECOND)
 }
 
 #[cfg(test)]
@@ -137,24 +137,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_times_of_a_process_are_found_behind_any_name() {
+    fn process_times_are_parsed_despite_parentheses_in_the_name() {
         let stat = "42 (a) b) S 1 42 42 0 -1 4194560 500 0 0 0 150 250 0 0 15 -5 3 0 100 1 1";
-        assert_eq!(process(stat), Some((1.5, 2.5)));
-        assert_eq!(process("42 (a"), None);
+        assert_eq!(parse_process_times(stat), Some((1.5, 2.5)));
+        assert_eq!(parse_process_times("42 (a"), None);
         assert_eq!(niceness(stat), Some(-5));
     }
 
     #[test]
-    fn the_cores_asked_for_are_summed_up() {
+    fn ticks_of_the_selected_cores_are_summed() {
         let stat =
             "cpu  9 9 9 9 9 9 9 9 9 9\ncpu0 10 0 10 60 0 0 20 0 0 0\ncpu1 0 0 0 100 0 0 0 0 0 0\nintr 7\n";
-        let busy = |cores: &[usize]| of_cores(stat, cores).busy_since(Cores::default());
+        let busy = |cores: &[usize]| parse_core_ticks(stat, cores).busy_since(CoreTicks::default());
         assert_eq!([busy(&[0]), busy(&[1]), busy(&[0, 1])], [40.0, 0.0, 20.0]);
     }
 
     #[test]
-    fn the_machine_is_busy_when_it_is_not_idle() {
+    fn busy_time_excludes_idle_iowait_and_guest() {
         let stat = "cpu  100 10 200 9999 8888 20 30 40 7 7\ncpu0 1 1 1 1 1 1 1 1 1 1\n";
-        assert_eq!(machine(stat), Some(4.0));
+        assert_eq!(parse_busy_time(stat), Some(4.0));
     }
 }

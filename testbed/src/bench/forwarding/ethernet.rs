@@ -12,10 +12,10 @@ use std::path::Path;
 
 use serde::Serialize;
 
-use self::topology::{Bed, Reading, Server};
+use self::topology::{PseudowireTopology, Reading, Server};
 use super::cores;
 use super::results::Range;
-use super::table::short;
+use super::table::format_si;
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -54,7 +54,7 @@ pub fn ethernet(program: &Path, rounds: usize) -> Result<EthernetResult> {
     let _buffers = super::topology::raise_buffers()?;
     let beds = Server::ALL
         .into_iter()
-        .map(|server| Bed::build(program, server, &cores));
+        .map(|server| PseudowireTopology::build(program, server, &cores));
     let (beds, cases) = (beds.collect::<Result<Vec<_>>>()?, cases());
     cores::pin(&cores.others)?;
     let mut readings = vec![Vec::new(); cases.len()];
@@ -139,8 +139,8 @@ impl fmt::Display for EthernetResult {
                 "{:<11} {:>5}  {server:<24} {:>9} {:>9}  {:.2} ({:.2} to {:.2})",
                 if case.to_trunk { "to trunk" } else { "from trunk" },
                 case.bytes,
-                short(frames_per_second.median),
-                short(frames_per_cpu_second.median),
+                format_si(frames_per_second.median),
+                format_si(frames_per_cpu_second.median),
                 ratio.median,
                 ratio.minimum,
                 ratio.maximum,

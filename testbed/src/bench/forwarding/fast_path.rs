@@ -9,43 +9,43 @@ use holdfast_lab::node_api;
 use holdfast_lab::node_config::NodeUnderTest;
 use ipnet::Ipv6Net;
 
-use super::cases::Wheel;
-use super::fixture::{RATE, Stand, higher, lower, reading};
-use super::frame_loop::{self, Load, Member, Threads, Turned};
+use super::cases::LoopCase;
+use super::fixture::{PACKET_RATE, ServerFixture, higher_is_better, lower_is_better, reading};
+use super::frame_loop::{self, LoopLoad, LoopResult, LoopSubscriber, NapiThreads};
 use super::packet::address;
 use super::results::{COST, Reading};
 use super::run::Plan;
 use super::server::Server;
 use super::sessions::Subscriber;
-use super::topology::{Bed, FIRST_SUBSCRIBER, LACS, POOL, lac_address};
+use super::topology::{BenchTopology, FIRST_SUBSCRIBER, LACS, POOL, lac_address};
 
 /// Runs one frame loop case on a server whose sessions are up.
-pub fn measure(stand: &Stand<'_>, wheel: &Wheel) -> Result<Vec<Reading>> {
+pub fn measure(stand: &ServerFixture<'_>, wheel: &LoopCase) -> Result<Vec<Reading>> {
     let Some(threads) = stand.threads else {
         return Ok(Vec::new());
     };
-    let mut members = members(&stand.sessions.some(LACS, wheel.sessions));
+    let mut members = loop_sessions(&stand.sessions.first_subscribers(LACS, wheel.sessions));
     if wheel.ipv6 {
         let Server::Holdfast(node) = &stand.server else {
             return Ok(Vec::new());
         };
         move_to_ipv6(&mut members, node)?;
     }
-    let load = Load {
+    let load = LoopLoad {
         direction: wheel.direction,
         octets: wheel.octets,
         members: &members,
     };
-    let before = by_kernel(&stand.server)?;
+    let before = fast_path_packets(&stand.server)?;
     let server = Some(stand.server.pid());
-    let turned = frame_loop::turn(stand.bed, threads, server, &load, stand.plan.times.steady)?;
+    let turned = frame_loop::measure_loop(stand.bed, threads, server, &load, stand.plan.times.steady)?;
     let mut readings = readings(&turned)?;
-    readings.extend(part_since(&stand.server, before, turned.forwarded)?);
+    readings.extend(fast_path_share_since(&stand.server, before, turned.forwarded)?);
     Ok(readings)
 }
 
-pub fn members(subscribers: &[Subscriber]) -> Vec<Member> {
-    let member = |subscriber: &Subscriber| Member {
+pub fn loop_sessions(subscribers: &[Subscriber]) -> Vec<LoopSubscriber> {
+    let member = |subscriber: &Subscriber| LoopSubscriber {
         address: subscriber.address.into(),
         ids: Some(subscriber.ids),
     };
@@ -54,7 +54,7 @@ pub fn members(subscribers: &[Subscriber]) -> Vec<Member> {
 
 /// Gives each session an IPv6 address from the link prefix that the node assigned to it.
 pub fn move_to_ipv6<'a>(
-    members: impl IntoIterator<Item = &'a mut Member>,
+    members: impl IntoIterator<Item = &'a mut LoopSubscriber>,
     node: &NodeUnderTest,
 ) -> Result<()> {
     let sessions = node_api::sessions(&node.socket()).map_err(Error::unmet)?;
@@ -73,10 +73,10 @@ pub fn move_to_ipv6<'a>(
 }
 
 /// Name of the metric for the share of packets that took the fast path.
-pub const BY_KERNEL: &str = "by-kernel";
+pub const FAST_PATH_SHARE: &str = "by-kernel";
 
 /// Returns the fast path's packet count, or `None` if the server has no fast path.
-pub fn by_kernel(server: &Server) -> Result<Option<u64>> {
+pub fn fast_path_packets(server: &Server) -> Result<Option<u64>> {
     let Server::Holdfast(node) = server else {
         return Ok(None);
     };
@@ -89,36 +89,44 @@ pub fn by_kernel(server: &Server) -> Result<Option<u64>> {
 }
 
 /// Returns the percentage of `packets` that took the fast path since the count was `before`.
-pub fn part_since(server: &Server, before: Option<u64>, packets: u64) -> Result<Option<Reading>> {
-    let both = before.zip(by_kernel(server)?);
+pub fn fast_path_share_since(server: &Server, before: Option<u64>, packets: u64) -> Result<Option<Reading>> {
+    let both = before.zip(fast_path_packets(server)?);
     Ok(both.map(|(before, after)| {
         let part = (after - before) as f64 / packets.max(1) as f64;
-        reading(higher(BY_KERNEL, "% of the packets"), part * 100.0)
+        reading(
+            higher_is_better(FAST_PATH_SHARE, "% of the packets"),
+            part * 100.0,
+        )
     }))
 }
 
 /// Measures plain kernel routing of the same packets, without L2TP or an LNS.
-pub fn plain(plan: &Plan, bed: &Bed, threads: &Threads, wheel: &Wheel) -> Result<Vec<Reading>> {
+pub fn measure_kernel_routing(
+    plan: &Plan,
+    bed: &BenchTopology,
+    threads: &NapiThreads,
+    wheel: &LoopCase,
+) -> Result<Vec<Reading>> {
     if wheel.ipv6 {
         return Ok(Vec::new());
     }
-    let members = (0..wheel.sessions as u32).map(|number| Member {
+    let members = (0..wheel.sessions as u32).map(|number| LoopSubscriber {
         address: address(FIRST_SUBSCRIBER, number).into(),
         ids: None,
     });
-    let load = Load {
+    let load = LoopLoad {
         direction: wheel.direction,
         octets: wheel.octets,
         members: &members.collect::<Vec<_>>(),
     };
     let route = format!("{POOL} via {} dev access", lac_address(0).ip());
     bed.server.ip(&format!("route replace {route}"))?;
-    let turned = frame_loop::turn(bed, threads, None, &load, plan.times.steady);
+    let turned = frame_loop::measure_loop(bed, threads, None, &load, plan.times.steady);
     bed.server.ip(&format!("route del {route}"))?;
     readings(&turned?)
 }
 
-fn readings(turned: &Turned) -> Result<Vec<Reading>> {
+fn readings(turned: &LoopResult) -> Result<Vec<Reading>> {
     expect_that(turned.strange == 0, || {
         format!(
             "{} of {} packets came out as those of others",
@@ -132,14 +140,14 @@ fn readings(turned: &Turned) -> Result<Vec<Reading>> {
         );
         let none = Reading {
             note: Some(note),
-            ..reading(RATE, f64::NAN)
+            ..reading(PACKET_RATE, f64::NAN)
         };
-        return Ok(vec![none, reading(lower("cost", COST), f64::NAN)]);
+        return Ok(vec![none, reading(lower_is_better("cost", COST), f64::NAN)]);
     };
     Ok(vec![
-        reading(RATE, rate),
-        reading(lower("cost", COST), turned.cost),
-        reading(higher("server-core", "% busy"), turned.near_busy),
-        reading(lower("other-core", "% busy"), turned.far_busy),
+        reading(PACKET_RATE, rate),
+        reading(lower_is_better("cost", COST), turned.cost),
+        reading(higher_is_better("server-core", "% busy"), turned.near_busy),
+        reading(lower_is_better("other-core", "% busy"), turned.far_busy),
     ])
 }

@@ -9,7 +9,7 @@ use holdfast_lab::error::expect_that;
 use super::load_builder::{CORE_PORT, SUBSCRIBER_PORT};
 use super::packet::{HEADERS, data_message, udp};
 use super::sessions::Sessions;
-use super::topology::{Bed, CORE, SERVER};
+use super::topology::{BenchTopology, CORE, SERVER};
 
 const PAYLOAD: &[u8] = b"one packet that is looked at in full";
 /// A packet may be lost right after the pings of 100,000 sessions.
@@ -17,15 +17,15 @@ const ATTEMPTS: u32 = 3;
 
 /// Checks that one packet in each direction arrives intact. Returns the server's downstream encapsulation
 /// overhead in bytes.
-pub fn overhead(bed: &Bed, sessions: &Sessions) -> Result<usize> {
-    let mut found = look(bed, sessions);
+pub fn overhead(bed: &BenchTopology, sessions: &Sessions) -> Result<usize> {
+    let mut found = exchange_packets(bed, sessions);
     for _ in 1..ATTEMPTS {
-        found = found.or_else(|_| look(bed, sessions));
+        found = found.or_else(|_| exchange_packets(bed, sessions));
     }
     found
 }
 
-fn look(bed: &Bed, sessions: &Sessions) -> Result<usize> {
+fn exchange_packets(bed: &BenchTopology, sessions: &Sessions) -> Result<usize> {
     let io = |source| Error::io("the packet that is looked at", source);
     let subscriber = sessions
         .subscribers

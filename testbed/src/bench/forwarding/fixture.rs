@@ -7,30 +7,30 @@ use holdfast_lab::daemon::Memory;
 use holdfast_lab::error::expect_that;
 use holdfast_lab::node_config::NodeUnderTest;
 
-use super::cases::{Beside, Cell, Direction, RATE_OCTETS, Sending, Size};
+use super::cases::{BackgroundLoad, BenchCase, Direction, RATE_PACKET_BYTES, SendMode, Size};
 use super::cores::Cores;
-use super::frame_loop::Threads;
-use super::load_builder::{self, Shape};
-use super::next_lns::Asleep;
+use super::frame_loop::NapiThreads;
+use super::load_builder::{self, LoadProfile};
+use super::next_lns::FreezeGuard;
 use super::results::{Better, MEMORY, Metric, RATE_EXCESS, Reading, SESSION_MEMORY};
 use super::run::Plan;
-use super::server::{Kind, Server};
+use super::server::{Server, ServerKind};
 use super::sessions::Sessions;
-use super::topology::{Bed, LACS};
+use super::topology::{BenchTopology, LACS};
 use super::{fast_path, first_packet, latency, rate_limit, tcp, udp};
 
 /// Wait before measuring memory, so that logs and allocators settle.
-const REST: Duration = Duration::from_secs(5);
+const SETTLE_TIME: Duration = Duration::from_secs(5);
 /// The background load for latency probes. It runs at half its peak rate.
-const BESIDE: (Sending, Size) = (Sending::Plain, Size::Octets(512));
+const BACKGROUND_LOAD: (SendMode, Size) = (SendMode::Plain, Size::Octets(512));
 
-pub(super) const RATE: Metric = higher("", "packets/s");
-const BITS: Metric = higher("", "bit/s");
-const OFF_RATE: Metric = lower("", RATE_EXCESS);
-pub(super) const CALLS: Metric = higher("", "sessions/s");
-const OCTETS: Metric = lower("", SESSION_MEMORY);
+pub(super) const PACKET_RATE: Metric = higher_is_better("", "packets/s");
+const BIT_RATE: Metric = higher_is_better("", "bit/s");
+const RATE_DEVIATION: Metric = lower_is_better("", RATE_EXCESS);
+pub(super) const SETUP_RATE: Metric = higher_is_better("", "sessions/s");
+const BYTES_PER_SESSION: Metric = lower_is_better("", SESSION_MEMORY);
 
-pub(super) const fn higher(name: &'static str, unit: &'static str) -> Metric {
+pub(super) const fn higher_is_better(name: &'static str, unit: &'static str) -> Metric {
     Metric {
         name,
         unit,
@@ -38,7 +38,7 @@ pub(super) const fn higher(name: &'static str, unit: &'static str) -> Metric {
     }
 }
 
-pub(super) const fn lower(name: &'static str, unit: &'static str) -> Metric {
+pub(super) const fn lower_is_better(name: &'static str, unit: &'static str) -> Metric {
     Metric {
         name,
         unit,
@@ -58,19 +58,19 @@ pub(super) fn reading(metric: Metric, value: f64) -> Reading {
 /// Returns the throughput and the CPU utilization, which shows whether the server was the bottleneck.
 pub(super) fn tcp_reading(transfer: tcp::Transfer) -> Vec<Reading> {
     vec![
-        reading(BITS, transfer.bits_per_second),
-        reading(lower("server-cores", "% busy"), transfer.server_busy),
-        reading(lower("other-cores", "% busy"), transfer.others_busy),
+        reading(BIT_RATE, transfer.bits_per_second),
+        reading(lower_is_better("server-cores", "% busy"), transfer.server_busy),
+        reading(lower_is_better("other-cores", "% busy"), transfer.others_busy),
     ]
 }
 
 /// A server under test, with its topology and sessions.
 #[derive(Debug)]
-pub(super) struct Stand<'a> {
-    pub bed: &'a Bed,
+pub(super) struct ServerFixture<'a> {
+    pub bed: &'a BenchTopology,
     pub cores: &'a Cores,
     pub plan: &'a Plan,
-    pub kind: Kind,
+    pub kind: ServerKind,
     pub server: Server,
     /// The next LNS, in the tunnel switching cases.
     pub next: Option<NodeUnderTest>,
@@ -80,12 +80,12 @@ pub(super) struct Stand<'a> {
     /// Bytes per session and total bytes of the process, once measured.
     pub memory: Option<(f64, f64)>,
     /// The NAPI threads of the server, LAC and core interfaces, in the frame loop cases.
-    pub threads: Option<&'a Threads>,
+    pub threads: Option<&'a NapiThreads>,
     /// Rate limit per session in Mbit/s.
     pub rate: Option<u32>,
 }
 
-impl Stand<'_> {
+impl ServerFixture<'_> {
     /// Sets up the sessions and checks forwarding. If `few` is set, also measures the memory growth from
     /// `few` sessions to all.
     pub fn prepare(&mut self, sessions: u32, few: Option<u32>) -> Result<()> {
@@ -106,25 +106,25 @@ impl Stand<'_> {
     }
 
     fn memory_now(&self) -> Result<f64> {
-        std::thread::sleep(REST);
+        std::thread::sleep(SETTLE_TIME);
         let memory = Memory::of(self.server.pid()).map_err(|source| Error::io("memory", source))?;
         Ok(memory.pss as f64)
     }
 
     /// Adds the server's name and last log lines to an error.
-    pub fn blame(&self, error: Error) -> Error {
-        Error::unmet(format!("{}: {error}\n{}", self.kind, self.server.words()))
+    pub fn with_server_log(&self, error: Error) -> Error {
+        Error::unmet(format!("{}: {error}\n{}", self.kind, self.server.log_tail()))
     }
 
-    pub fn measure(&self, cell: &Cell) -> Result<Vec<Reading>> {
+    pub fn measure(&self, cell: &BenchCase) -> Result<Vec<Reading>> {
         match *cell {
-            Cell::Udp {
+            BenchCase::Udp {
                 direction,
                 sending,
                 size,
                 sessions,
             } => {
-                let shape = Shape {
+                let shape = LoadProfile {
                     direction,
                     sending,
                     size,
@@ -132,24 +132,32 @@ impl Stand<'_> {
                 };
                 self.udp(shape, sessions)
             }
-            Cell::Tcp { direction, flows } => self.tcp(direction, flows),
-            Cell::Latency { direction, beside } => self.latency(direction, beside),
+            BenchCase::Tcp { direction, flows } => self.tcp(direction, flows),
+            BenchCase::Latency { direction, beside } => self.latency(direction, beside),
             // l2tpns preallocates its tables at start, so report the total as well as the growth per session.
-            Cell::Memory => Ok(self.memory.map_or_else(Vec::new, |(session, all)| {
-                vec![reading(OCTETS, session), reading(lower("all", MEMORY), all)]
+            BenchCase::Memory => Ok(self.memory.map_or_else(Vec::new, |(session, all)| {
+                vec![
+                    reading(BYTES_PER_SESSION, session),
+                    reading(lower_is_better("all", MEMORY), all),
+                ]
             })),
-            Cell::Rate { direction } => self.rate(direction),
-            Cell::Wheel(wheel) => fast_path::measure(self, &wheel),
+            BenchCase::Rate { direction } => self.rate(direction),
+            BenchCase::Wheel(wheel) => fast_path::measure(self, &wheel),
             // Setup cases start their own server.
-            Cell::Setup { .. } => Ok(Vec::new()),
+            BenchCase::Setup { .. } => Ok(Vec::new()),
         }
     }
 
     /// Builds the load for `sessions` sessions. Up to 100 sessions use a single LAC.
-    fn path<'b>(&'b self, shape: Shape, sessions: usize, places: &'b [usize]) -> Result<udp::Path<'b>> {
+    fn path<'b>(
+        &'b self,
+        shape: LoadProfile,
+        sessions: usize,
+        places: &'b [usize],
+    ) -> Result<udp::LoadPath<'b>> {
         let lacs = if sessions > 100 { LACS } else { 1 };
-        let subscribers = self.sessions.some(lacs, sessions);
-        load_builder::path(
+        let subscribers = self.sessions.first_subscribers(lacs, sessions);
+        load_builder::through_server(
             self.bed,
             &self.sessions,
             &subscribers,
@@ -159,9 +167,9 @@ impl Stand<'_> {
         )
     }
 
-    fn udp(&self, shape: Shape, sessions: usize) -> Result<Vec<Reading>> {
+    fn udp(&self, shape: LoadProfile, sessions: usize) -> Result<Vec<Reading>> {
         let mut path = self.path(shape, sessions, &self.cores.others)?;
-        let asleep = self.next.as_ref().map(Asleep::new).transpose()?;
+        let asleep = self.next.as_ref().map(FreezeGuard::new).transpose()?;
         if asleep.is_some() {
             path.growth = 0;
         }
@@ -176,11 +184,11 @@ impl Stand<'_> {
         Ok(vec![
             Reading {
                 note,
-                ..reading(RATE, result.found.rate)
+                ..reading(PACKET_RATE, result.found.rate)
             },
-            reading(lower("user", "ns/packet"), result.user_ns),
-            reading(lower("system", "ns/packet"), result.system_ns),
-            reading(lower("machine", "ns/packet"), result.machine_ns),
+            reading(lower_is_better("user", "ns/packet"), result.user_ns),
+            reading(lower_is_better("system", "ns/packet"), result.system_ns),
+            reading(lower_is_better("machine", "ns/packet"), result.machine_ns),
         ])
     }
 
@@ -190,8 +198,8 @@ impl Stand<'_> {
             return Ok(Vec::new());
         };
         // No batching, because a batch would exceed the burst allowance of a low rate limit.
-        let (sending, size, train) = (Sending::Plain, Size::Octets(RATE_OCTETS), 1);
-        let shape = Shape {
+        let (sending, size, train) = (SendMode::Plain, Size::Octets(RATE_PACKET_BYTES), 1);
+        let shape = LoadProfile {
             direction,
             sending,
             size,
@@ -200,20 +208,20 @@ impl Stand<'_> {
         let sessions = self.sessions.subscribers.len();
         let path = self.path(shape, sessions, &self.cores.others)?;
         let allowed = f64::from(rate) * 1e6 * sessions as f64;
-        let found = rate_limit::measure(&path, RATE_OCTETS.into(), allowed, self.server.pid())?;
+        let found = rate_limit::measure(&path, RATE_PACKET_BYTES.into(), allowed, self.server.pid())?;
         Ok(vec![
-            reading(OFF_RATE, (found.bits_per_second / allowed - 1.0) * 100.0),
-            reading(lower("server", "% of a core"), found.server_busy),
+            reading(RATE_DEVIATION, (found.bits_per_second / allowed - 1.0) * 100.0),
+            reading(lower_is_better("server", "% of a core"), found.server_busy),
         ])
     }
 
     fn tcp(&self, direction: Direction, flows: u32) -> Result<Vec<Reading>> {
         let seconds = self.plan.tcp_seconds;
-        let transfer = tcp::through(self.bed, self.cores, &self.sessions, direction, flows, seconds)?;
+        let transfer = tcp::through_server(self.bed, self.cores, &self.sessions, direction, flows, seconds)?;
         Ok(tcp_reading(transfer))
     }
 
-    fn latency(&self, direction: Direction, beside: Beside) -> Result<Vec<Reading>> {
+    fn latency(&self, direction: Direction, beside: BackgroundLoad) -> Result<Vec<Reading>> {
         let (core, places) = self
             .cores
             .others
@@ -221,15 +229,15 @@ impl Stand<'_> {
             .ok_or_else(|| Error::unmet("no core for the probes"))?;
         let time = self.plan.latency;
         let probe = || latency::measure(self.bed, &self.sessions, direction, *core, time);
-        let before = fast_path::by_kernel(&self.server)?;
+        let before = fast_path::fast_path_packets(&self.server)?;
         let (latency, note) = match beside {
-            Beside::Nothing => (probe()?, None),
-            Beside::HalfPeak if places.is_empty() => return Ok(Vec::new()),
-            Beside::HalfPeak => {
-                let shape = Shape {
+            BackgroundLoad::Nothing => (probe()?, None),
+            BackgroundLoad::HalfPeak if places.is_empty() => return Ok(Vec::new()),
+            BackgroundLoad::HalfPeak => {
+                let shape = LoadProfile {
                     direction,
-                    sending: BESIDE.0,
-                    size: BESIDE.1,
+                    sending: BACKGROUND_LOAD.0,
+                    size: BACKGROUND_LOAD.1,
                     train: self.plan.train,
                 };
                 let path = self.path(shape, 1, places)?;
@@ -253,13 +261,13 @@ impl Stand<'_> {
         let lost = (latency.lost > 0.0).then(|| format!("{:.2} % of the probes lost", latency.lost * 100.0));
         let p50 = Reading {
             note,
-            ..reading(lower("p50", "us"), latency.p50)
+            ..reading(lower_is_better("p50", "us"), latency.p50)
         };
         let p99 = Reading {
             note: lost,
-            ..reading(lower("p99", "us"), latency.p99)
+            ..reading(lower_is_better("p99", "us"), latency.p99)
         };
-        let part = fast_path::part_since(&self.server, before, latency.sent as u64)?;
+        let part = fast_path::fast_path_share_since(&self.server, before, latency.sent as u64)?;
         Ok([p50, p99].into_iter().chain(part).collect())
     }
 }

@@ -22,36 +22,36 @@ use holdfast_lab::error::expect_that;
 use holdfast_lab::namespace::Namespace;
 
 use super::cases::Direction;
-use super::topology::{Bed, SINK, lac_address};
+use super::topology::{BenchTopology, SINK, lac_address};
 use program::{Program, State};
 
-pub use frame::{HEAD, Load, Member};
-pub use napi_threads::Threads;
+pub use frame::{LoopLoad, LoopSubscriber, TEMPLATE_LEN};
+pub use napi_threads::NapiThreads;
 #[cfg(test)]
 pub use program::is_compiled_from;
 
 /// Frames in the loop. An interface queues up to 256, and a packet thread reads 64 per batch.
 const FRAMES: u64 = 192;
 /// With fewer frames left in the loop, the server did not always have a full batch, so the result is invalid.
-const FRAMES_LEAST: u64 = 64;
+const MIN_FRAMES: u64 = 64;
 /// Frames injected back to back before each short pause.
-const JOIN: u64 = 16;
-const JOIN_PAUSE: Duration = Duration::from_micros(200);
+const INJECT_BATCH: u64 = 16;
+const INJECT_PAUSE: Duration = Duration::from_micros(200);
 /// Destination port that marks a frame as newly injected.
-const NEW_PORT: u16 = 4001;
+const INJECT_PORT: u16 = 4001;
 /// Wait before the measurement starts.
 const SETTLE: Duration = Duration::from_millis(200);
 /// How long the loop keeps running after the measurement.
 const SLACK: Duration = Duration::from_millis(150);
 /// How long to wait for the server to emit the remaining frames after the loop has stopped.
-const PATIENCE: Duration = Duration::from_secs(1);
-const LOOK: Duration = Duration::from_millis(10);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Maximum runs, if the loop loses too many frames.
 const ATTEMPTS: u32 = 3;
 
 /// Result of a frame loop measurement.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Turned {
+pub struct LoopResult {
     /// Packets per second. `None` if so many frames were lost that the server was not always busy.
     pub rate: Option<f64>,
     /// The server's CPU time per packet, in nanoseconds.
@@ -68,20 +68,20 @@ pub struct Turned {
 }
 
 /// Loops frames through the server with PID `server`, or through plain kernel routing if it is `None`.
-pub fn turn(
-    bed: &Bed,
-    threads: &Threads,
+pub fn measure_loop(
+    bed: &BenchTopology,
+    threads: &NapiThreads,
     server: Option<u32>,
-    load: &Load<'_>,
+    load: &LoopLoad<'_>,
     time: Duration,
-) -> Result<Turned> {
-    let mut turned = turn_once(bed, threads, server, load, time)?;
+) -> Result<LoopResult> {
+    let mut turned = measure_loop_once(bed, threads, server, load, time)?;
     for _ in 1..ATTEMPTS {
         if turned.rate.is_some() {
             break;
         }
         let before = turned;
-        turned = turn_once(bed, threads, server, load, time)?;
+        turned = measure_loop_once(bed, threads, server, load, time)?;
         turned.forwarded += before.forwarded;
         turned.strange += before.strange;
     }
@@ -91,31 +91,31 @@ pub fn turn(
     Ok(turned)
 }
 
-fn turn_once(
-    bed: &Bed,
-    threads: &Threads,
+fn measure_loop_once(
+    bed: &BenchTopology,
+    threads: &NapiThreads,
     server: Option<u32>,
-    load: &Load<'_>,
+    load: &LoopLoad<'_>,
     time: Duration,
-) -> Result<Turned> {
+) -> Result<LoopResult> {
     let (from, to) = match load.direction {
         Direction::Up => (&bed.core, &bed.lac),
         Direction::Down => (&bed.lac, &bed.core),
     };
     let mut wheel = Program::load(load, &load.sessions(bed)?, SETTLE + time + SLACK)?;
-    wheel.join([from, to])?;
-    fill(&bed.server, load)?;
+    wheel.attach([from, to])?;
+    inject_frames(&bed.server, load)?;
     std::thread::sleep(SETTLE);
-    let (before, used, start) = (wheel.state()?, threads.used(server)?, Instant::now());
+    let (before, used, start) = (wheel.state()?, threads.cpu_times(server)?, Instant::now());
     std::thread::sleep(time);
-    let (after, now_used, wall) = (wheel.state()?, threads.used(server)?, start.elapsed());
+    let (after, now_used, wall) = (wheel.state()?, threads.cpu_times(server)?, start.elapsed());
     let end = last_state(&wheel)?;
     let packets = after.turned - before.turned;
     let [near, far] = [0, 1].map(|end| (now_used[end] - used[end]).as_secs_f64());
     // If this thread overslept, the loop stopped during the measurement, which invalidates it.
-    let is_whole = end.left >= FRAMES_LEAST && after.left == 0;
+    let is_whole = end.left >= MIN_FRAMES && after.left == 0;
     let rate = packets as f64 / wall.as_secs_f64();
-    Ok(Turned {
+    Ok(LoopResult {
         rate: is_whole.then_some(rate),
         cost: near * 1e9 / packets.max(1) as f64,
         near_busy: near / wall.as_secs_f64() * 100.0,
@@ -129,30 +129,30 @@ fn turn_once(
 /// Waits until the loop has stopped and every frame has left the server.
 fn last_state(wheel: &Program) -> Result<State> {
     std::thread::sleep(SLACK);
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + DRAIN_TIMEOUT;
     loop {
         let state = wheel.state()?;
         if state.left >= FRAMES || Instant::now() > deadline {
             return Ok(state);
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(DRAIN_POLL_INTERVAL);
     }
 }
 
 /// Injects the frames into the loop from the server's namespace.
-fn fill(server: &Namespace, load: &Load<'_>) -> Result<()> {
+fn inject_frames(server: &Namespace, load: &LoopLoad<'_>) -> Result<()> {
     let io = |source| Error::io("the frames of the wheel", source);
     let mut to = match load.direction {
         Direction::Up => SINK,
         Direction::Down => lac_address(0),
     };
-    to.set_port(NEW_PORT);
+    to.set_port(INJECT_PORT);
     let socket = server.enter(|| UdpSocket::bind("0.0.0.0:0"))?.map_err(io)?;
     let payload = vec![0; usize::from(load.octets) - super::packet::HEADERS];
     for number in 1..=FRAMES {
         socket.send_to(&payload, to).map_err(io)?;
-        if number % JOIN == 0 {
-            std::thread::sleep(JOIN_PAUSE);
+        if number % INJECT_BATCH == 0 {
+            std::thread::sleep(INJECT_PAUSE);
         }
     }
     Ok(())

@@ -3,7 +3,7 @@
 use holdfast_host::Result;
 use holdfast_lab::l2tpns;
 
-use super::topology::{Bed, FIRST_SUBSCRIBER, SERVER};
+use super::topology::{BenchTopology, FIRST_SUBSCRIBER, SERVER};
 use crate::bench::radius::{self, Radius};
 
 /// A running l2tpns with its RADIUS server; both end when dropped.
@@ -15,7 +15,7 @@ pub struct L2tpns {
 
 impl L2tpns {
     /// Starts l2tpns on `cores` and waits until it answers LACs.
-    pub fn start(bed: &Bed, cores: &str) -> Result<Self> {
+    pub fn start(bed: &BenchTopology, cores: &str) -> Result<Self> {
         let radius = Radius::start_in(&bed.server, FIRST_SUBSCRIBER)?;
         // l2tpns requires a pool, although RADIUS assigns the addresses.
         let server = l2tpns::L2tpns::start(

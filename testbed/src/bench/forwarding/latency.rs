@@ -13,17 +13,17 @@ use super::cores;
 use super::packet::{data_message, udp};
 use super::sessions::{Sessions, Subscriber};
 use super::steering::PROBE_TOS;
-use super::topology::{Bed, CORE, PROBED, SERVER};
+use super::topology::{BenchTopology, CORE, PROBE_TARGET, SERVER};
 
-const PACE: u64 = 1000;
+const PROBES_PER_SECOND: u64 = 1000;
 /// Initial probes that are excluded from the result.
 const WARM_UP: usize = 100;
 /// UDP port of the probes. The load does not use it.
 const PORT: u16 = 4701;
 /// Size of a probe's inner packet.
-const OCTETS: usize = 64;
+const PROBE_BYTES: usize = 64;
 /// How long to wait for outstanding probes before they count as lost.
-const PATIENCE: Duration = Duration::from_millis(200);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Result of a latency measurement.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -38,7 +38,7 @@ pub struct Latency {
 }
 
 /// The sockets that send and receive the probes.
-struct Way {
+struct ProbePath {
     from: UdpSocket,
     to: SocketAddrV4,
     at: UdpSocket,
@@ -48,14 +48,14 @@ struct Way {
 
 /// Sends probes for `time` from a thread pinned to `core`.
 pub fn measure(
-    bed: &Bed,
+    bed: &BenchTopology,
     sessions: &Sessions,
     direction: Direction,
     core: usize,
     time: Duration,
 ) -> Result<Latency> {
-    let way = way(bed, sessions, direction)?;
-    let count = usize::try_from(time.as_millis()).unwrap_or(usize::MAX) * PACE as usize / 1000;
+    let way = open_probe_path(bed, sessions, direction)?;
+    let count = usize::try_from(time.as_millis()).unwrap_or(usize::MAX) * PROBES_PER_SECOND as usize / 1000;
     std::thread::scope(|scope| {
         let thread = scope.spawn(move || {
             cores::pin(&[core])?;
@@ -69,7 +69,7 @@ pub fn measure(
     })
 }
 
-fn way(bed: &Bed, sessions: &Sessions, direction: Direction) -> Result<Way> {
+fn open_probe_path(bed: &BenchTopology, sessions: &Sessions, direction: Direction) -> Result<ProbePath> {
     let io = |source| Error::io("the probes' sockets", source);
     let subscriber = *sessions
         .subscribers
@@ -77,7 +77,7 @@ fn way(bed: &Bed, sessions: &Sessions, direction: Direction) -> Result<Way> {
         .ok_or_else(|| Error::unmet("no session is up"))?;
     let lac = &sessions.sockets[usize::from(subscriber.ids.lac)];
     let host = match direction {
-        Direction::Up => PROBED,
+        Direction::Up => PROBE_TARGET,
         Direction::Down => CORE,
     };
     let core = bed.core.enter(|| UdpSocket::bind((host, PORT)))?.map_err(io)?;
@@ -85,45 +85,45 @@ fn way(bed: &Bed, sessions: &Sessions, direction: Direction) -> Result<Way> {
     core.set_nonblocking(true).map_err(io)?;
     let probe = lac.probe.try_clone().map_err(io)?;
     Ok(match direction {
-        Direction::Up => Way {
+        Direction::Up => ProbePath {
             from: probe,
             to: SERVER,
             at: core,
-            datagram: Box::new(move |number| uplink(&subscriber, number)),
+            datagram: Box::new(move |number| upstream_probe(&subscriber, number)),
         },
-        Direction::Down => Way {
+        Direction::Down => ProbePath {
             from: core,
             to: SocketAddrV4::new(subscriber.address, PORT),
             at: probe,
             // The sequence number comes last, so it also ends the L2TP data message.
-            datagram: Box::new(|number| [vec![0; OCTETS - 36], number.to_be_bytes().to_vec()].concat()),
+            datagram: Box::new(|number| [vec![0; PROBE_BYTES - 36], number.to_be_bytes().to_vec()].concat()),
         },
     })
 }
 
-fn uplink(subscriber: &Subscriber, number: u64) -> Vec<u8> {
+fn upstream_probe(subscriber: &Subscriber, number: u64) -> Vec<u8> {
     let (source, destination) = (
         SocketAddrV4::new(subscriber.address, PORT),
-        SocketAddrV4::new(PROBED, PORT),
+        SocketAddrV4::new(PROBE_TARGET, PORT),
     );
-    let payload = [vec![0; OCTETS - 36], number.to_be_bytes().to_vec()].concat();
+    let payload = [vec![0; PROBE_BYTES - 36], number.to_be_bytes().to_vec()].concat();
     data_message(
         &subscriber.ids,
-        &udp(source, destination, PROBE_TOS, OCTETS, &payload),
+        &udp(source, destination, PROBE_TOS, PROBE_BYTES, &payload),
     )
 }
 
 /// Sends `count` probes and returns the delay of each, or `None` for a lost probe.
-fn probe(way: &Way, count: usize) -> Result<Vec<Option<Duration>>> {
+fn probe(way: &ProbePath, count: usize) -> Result<Vec<Option<Duration>>> {
     let io = |source| Error::io("a probe", source);
     let mut sent: Vec<Instant> = Vec::with_capacity(count);
     let mut delays = vec![None; count];
     let mut buffer = [0; 2048];
     let start = Instant::now();
-    let end = Duration::from_micros(1_000_000 / PACE) * count as u32 + PATIENCE;
+    let end = Duration::from_micros(1_000_000 / PROBES_PER_SECOND) * count as u32 + PROBE_TIMEOUT;
     let mut datagram = (way.datagram)(0);
     while start.elapsed() < end {
-        let due = start + Duration::from_micros(1_000_000 / PACE) * sent.len() as u32;
+        let due = start + Duration::from_micros(1_000_000 / PROBES_PER_SECOND) * sent.len() as u32;
         if sent.len() < count && Instant::now() >= due {
             sent.push(Instant::now());
             match way.from.send_to(&datagram, way.to) {
@@ -150,12 +150,12 @@ fn probe(way: &Way, count: usize) -> Result<Vec<Option<Duration>>> {
     Ok(delays)
 }
 
-/// Computes nearest-rank percentiles. A lost probe counts as a delay of `PATIENCE`.
+/// Computes nearest-rank percentiles. A lost probe counts as a delay of `PROBE_TIMEOUT`.
 fn evaluate(delays: &[Option<Duration>]) -> Latency {
     let lost = delays.iter().filter(|delay| delay.is_none()).count();
     let mut micros: Vec<f64> = delays
         .iter()
-        .map(|delay| delay.unwrap_or(PATIENCE).as_secs_f64() * 1e6)
+        .map(|delay| delay.unwrap_or(PROBE_TIMEOUT).as_secs_f64() * 1e6)
         .collect();
     micros.sort_by(f64::total_cmp);
     let percentile = |part: f64| {
@@ -175,18 +175,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn percentiles_count_what_was_lost() {
+    fn percentiles_include_lost_probes() {
         let micros = |micros| Some(Duration::from_micros(micros));
         let mut delays: Vec<_> = (1..=98).map(micros).collect();
         delays.extend([None, None]);
         let latency = evaluate(&delays);
         assert_eq!(latency.p50, 50.0);
-        assert_eq!(latency.p99, PATIENCE.as_secs_f64() * 1e6);
+        assert_eq!(latency.p99, PROBE_TIMEOUT.as_secs_f64() * 1e6);
         assert_eq!(latency.lost, 0.02);
     }
 
     #[test]
-    fn a_probe_carries_its_number_last() {
+    fn probe_ends_with_its_sequence_number() {
         let subscriber = Subscriber {
             ids: holdfast_lab::load_generator::CallIds {
                 is_v3: false,
@@ -198,8 +198,8 @@ mod tests {
             },
             address: [100, 64, 0, 2].into(),
         };
-        let message = uplink(&subscriber, 0x0102);
-        assert_eq!(message.len(), 10 + OCTETS);
+        let message = upstream_probe(&subscriber, 0x0102);
+        assert_eq!(message.len(), 10 + PROBE_BYTES);
         assert!(message.ends_with(&[0, 0, 0, 0, 0, 0, 1, 2]));
     }
 }

@@ -22,7 +22,7 @@ const BATCH_OF_BURSTS: usize = 1;
 
 /// A socket and the messages that it sends cyclically.
 #[derive(Debug)]
-pub struct Lane {
+pub struct SocketLoad {
     pub socket: UdpSocket,
     pub messages: Vec<Message>,
 }
@@ -37,7 +37,7 @@ pub struct Message {
 /// The traffic of one measurement.
 #[derive(Debug)]
 pub struct Load {
-    pub lanes: Vec<Lane>,
+    pub lanes: Vec<SocketLoad>,
     /// GSO segment size in bytes. `None` if each message is one datagram.
     pub segment: Option<u16>,
     /// Datagrams per message.
@@ -46,7 +46,7 @@ pub struct Load {
 
 /// Totals of one generator run.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Sent {
+pub struct SendStats {
     pub datagrams: u64,
     /// Bytes of UDP payload.
     pub payload: u64,
@@ -58,7 +58,7 @@ pub struct Sent {
 impl Load {
     /// Sends `rate` datagrams per second in total, with one thread on each core in `places`. An infinite rate
     /// sends as fast as possible.
-    pub fn run(&self, places: &[usize], rate: f64, time: Duration) -> Result<Sent> {
+    pub fn run(&self, places: &[usize], rate: f64, time: Duration) -> Result<SendStats> {
         let barrier = Barrier::new(places.len());
         let share = rate / places.len() as f64;
         let results = std::thread::scope(|scope| {
@@ -79,10 +79,10 @@ impl Load {
             let joined = threads
                 .into_iter()
                 .map(|thread| thread.join().expect("a generator does not panic"));
-            joined.collect::<Result<Vec<Sent>>>()
+            joined.collect::<Result<Vec<SendStats>>>()
         })?;
-        let sum = |of: fn(&Sent) -> u64| results.iter().map(of).sum();
-        Ok(Sent {
+        let sum = |of: fn(&SendStats) -> u64| results.iter().map(of).sum();
+        Ok(SendStats {
             datagrams: sum(|sent| sent.datagrams),
             payload: sum(|sent| sent.payload),
             seconds: results.iter().map(|sent| sent.seconds).fold(0.0, f64::max),
@@ -92,8 +92,9 @@ impl Load {
 }
 
 impl Load {
-    /// Sends `count` single datagrams from this thread, with at most `window` of them in flight, and returns how many have
-    /// arrived. The datagrams in flight count as lost when `arrived` has not grown for the time `stall`.
+    /// Sends `count` single datagrams from this thread, with at most `window` of them in flight, and returns
+    /// how many have arrived. The datagrams in flight count as lost when `arrived` has not grown for the time
+    /// `stall`.
     pub fn run_in_window(
         &self,
         count: u64,
@@ -144,7 +145,7 @@ struct Sender<'a> {
 impl<'a> Sender<'a> {
     /// Creates the sender for thread `number`. Each thread starts at a different position in the cycle.
     fn new(load: &'a Load, number: usize) -> Self {
-        let prepare = |lane: &'a Lane| Prepared {
+        let prepare = |lane: &'a SocketLoad| Prepared {
             socket: lane.socket.as_raw_fd(),
             slices: lane
                 .messages
@@ -170,7 +171,7 @@ impl<'a> Sender<'a> {
 
     /// Sends at `rate` for `time`. `behind` delays the first message by that fraction of the send interval,
     /// to stagger the threads.
-    fn run(&mut self, rate: f64, behind: f64, time: Duration) -> Result<Sent> {
+    fn run(&mut self, rate: f64, behind: f64, time: Duration) -> Result<SendStats> {
         let batch = self.segment.map_or(BATCH, |_| BATCH_OF_BURSTS);
         let messages_a_second = rate / f64::from(self.datagrams);
         let user_before = user_seconds();
@@ -189,7 +190,7 @@ impl<'a> Sender<'a> {
             }
             elapsed = start.elapsed().as_secs_f64();
         }
-        Ok(Sent {
+        Ok(SendStats {
             datagrams: messages * u64::from(self.datagrams),
             payload,
             seconds: elapsed,
@@ -235,19 +236,19 @@ fn user_seconds() -> f64 {
 mod tests {
     use super::*;
 
-    fn lane(to: SocketAddrV4, messages: usize, octets: usize) -> Lane {
+    fn lane(to: SocketAddrV4, messages: usize, octets: usize) -> SocketLoad {
         let message = Message {
             octets: vec![7; octets],
             to,
         };
-        Lane {
+        SocketLoad {
             socket: UdpSocket::bind("127.0.0.1:0").unwrap(),
             messages: vec![message; messages],
         }
     }
 
     #[test]
-    fn everything_that_is_counted_arrives() {
+    fn every_datagram_counted_as_sent_arrives() {
         for (segment, datagrams, octets) in [(None, 1, 100), (Some(100), 5, 500)] {
             let sink = UdpSocket::bind("127.0.0.1:0").unwrap();
             sink.set_read_timeout(Some(Duration::from_millis(200))).unwrap();

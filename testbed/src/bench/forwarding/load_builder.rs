@@ -13,42 +13,42 @@ use holdfast_lab::error::expect_that;
 use holdfast_lab::load_generator::CallIds;
 use holdfast_lab::namespace::Namespace;
 
-use super::cases::{Direction, Sending, Size};
-use super::load::{Lane, Load, Message};
+use super::cases::{Direction, SendMode, Size};
+use super::load::{Load, Message, SocketLoad};
 use super::packet::{ENCAPSULATION, HEADERS, data_message, udp};
 use super::sessions::{Sessions, Subscriber};
 use super::steering::LacSockets;
-use super::topology::{Bed, SERVER, SINK};
-use super::udp::Path;
+use super::topology::{BenchTopology, SERVER, SINK};
+use super::udp::LoadPath;
 
 /// UDP port of the load on the subscriber side.
 pub const SUBSCRIBER_PORT: u16 = 4000;
 /// Source port of the downstream load.
 pub const CORE_PORT: u16 = 4000;
 /// Maximum datagrams per GSO burst, which is the limit of older kernels.
-const BURST: usize = 64;
-const BURST_OCTETS: usize = 65_000;
+const MAX_BURST_DATAGRAMS: usize = 64;
+const MAX_BURST_BYTES: usize = 65_000;
 /// Minimum datagrams prepared per socket, so that batches are full.
-const ROUND: usize = 64;
+const MIN_PREPARED_DATAGRAMS: usize = 64;
 
 /// Direction, send mode and packet size of a load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Shape {
+pub struct LoadProfile {
     pub direction: Direction,
-    pub sending: Sending,
+    pub sending: SendMode,
     pub size: Size,
     /// Datagrams per batch of plain load.
     pub train: usize,
 }
 
-impl Shape {
+impl LoadProfile {
     /// Returns the number of datagrams per message to the kernel.
     fn datagrams(self, subscribers: usize, octets: usize) -> usize {
         let one_destination = self.direction == Direction::Up || subscribers == 1;
         match (self.sending, self.size) {
-            (Sending::Gso, _) => burst(octets),
-            (Sending::Plain, Size::Octets(_)) if one_destination => self.train.clamp(1, burst(octets)),
-            (Sending::Plain, _) => 1,
+            (SendMode::Gso, _) => burst(octets),
+            (SendMode::Plain, Size::Octets(_)) if one_destination => self.train.clamp(1, burst(octets)),
+            (SendMode::Plain, _) => 1,
         }
     }
 
@@ -62,7 +62,7 @@ impl Shape {
     }
 }
 
-fn load(lanes: Vec<Lane>, octets: usize, datagrams: usize) -> Load {
+fn load(lanes: Vec<SocketLoad>, octets: usize, datagrams: usize) -> Load {
     Load {
         lanes,
         segment: (datagrams > 1).then(|| u16::try_from(octets).expect("a datagram of the load is short")),
@@ -71,28 +71,28 @@ fn load(lanes: Vec<Lane>, octets: usize, datagrams: usize) -> Load {
 }
 
 /// Builds the load for `subscribers`. `overhead` is the server's downstream encapsulation in bytes.
-pub fn path<'a>(
-    bed: &'a Bed,
+pub fn through_server<'a>(
+    bed: &'a BenchTopology,
     sessions: &Sessions,
     subscribers: &[Subscriber],
-    shape: Shape,
+    shape: LoadProfile,
     overhead: usize,
     places: &'a [usize],
-) -> Result<Path<'a>> {
+) -> Result<LoadPath<'a>> {
     expect_that(!subscribers.is_empty(), || "no sessions for the load".into())?;
     let lanes = match shape.direction {
-        Direction::Up => up_lanes(&sessions.sockets, subscribers, shape)?,
-        Direction::Down => vec![down_lane(bed, subscribers, shape)?],
+        Direction::Up => upstream_loads(&sessions.sockets, subscribers, shape)?,
+        Direction::Down => vec![downstream_load(bed, subscribers, shape)?],
     };
     let (arrivals, growth) = match shape.direction {
         Direction::Up => (&bed.at_core, -((ENCAPSULATION + HEADERS) as i64)),
         Direction::Down => (&bed.at_lac, (HEADERS + overhead) as i64),
     };
-    bed.set_sender_segmentation(shape.sending == Sending::Gso)?;
+    bed.set_sender_segmentation(shape.sending == SendMode::Gso)?;
     // Upstream, each LAC's socket serves some of the subscribers. Downstream, one socket serves all of them.
     let datagrams = shape.datagrams(subscribers.len(), shape.octets());
     let load = load(lanes, shape.octets(), datagrams);
-    Ok(Path {
+    Ok(LoadPath {
         load,
         arrivals,
         growth,
@@ -102,12 +102,12 @@ pub fn path<'a>(
 
 /// Builds a load for plain kernel routing without a server, to find the limit of the generator, the veths and
 /// the counter.
-pub fn bare_path<'a>(
-    bed: &'a Bed,
+pub fn through_kernel<'a>(
+    bed: &'a BenchTopology,
     lacs: &[LacSockets],
-    shape: Shape,
+    shape: LoadProfile,
     places: &'a [usize],
-) -> Result<Path<'a>> {
+) -> Result<LoadPath<'a>> {
     // The datagrams must be L2TP data messages, or the LAC's steering program would not classify them as
     // load.
     let ids = CallIds {
@@ -133,17 +133,17 @@ pub fn bare_path<'a>(
             (&bed.core, to, &bed.at_lac)
         }
     };
-    bed.set_sender_segmentation(shape.sending == Sending::Gso)?;
+    bed.set_sender_segmentation(shape.sending == SendMode::Gso)?;
     let datagrams = shape.datagrams(1, octets);
     let message = Message {
         octets: datagram.repeat(datagrams),
         to,
     };
-    let lane = Lane {
+    let lane = SocketLoad {
         socket: sender(namespace, None)?,
-        messages: vec![message; ROUND],
+        messages: vec![message; MIN_PREPARED_DATAGRAMS],
     };
-    Ok(Path {
+    Ok(LoadPath {
         load: load(vec![lane], octets, datagrams),
         arrivals,
         growth: 0,
@@ -153,11 +153,15 @@ pub fn bare_path<'a>(
 
 /// Returns how many datagrams of this size fit in a GSO burst.
 fn burst(octets: usize) -> usize {
-    (BURST_OCTETS / octets).clamp(1, BURST)
+    (MAX_BURST_BYTES / octets).clamp(1, MAX_BURST_DATAGRAMS)
 }
 
 /// Builds the upstream load of each LAC that has one of `subscribers`.
-fn up_lanes(lacs: &[LacSockets], subscribers: &[Subscriber], shape: Shape) -> Result<Vec<Lane>> {
+fn upstream_loads(
+    lacs: &[LacSockets],
+    subscribers: &[Subscriber],
+    shape: LoadProfile,
+) -> Result<Vec<SocketLoad>> {
     let mut lanes = Vec::new();
     for (number, lac) in lacs.iter().enumerate() {
         let own = subscribers
@@ -175,7 +179,7 @@ fn up_lanes(lacs: &[LacSockets], subscribers: &[Subscriber], shape: Shape) -> Re
             .load
             .try_clone()
             .map_err(|source| Error::io("a LAC's socket", source))?;
-        lanes.push(Lane {
+        lanes.push(SocketLoad {
             socket,
             messages: messages(&own, shape, |subscriber, octets| Message {
                 octets: datagram(subscriber, octets),
@@ -186,9 +190,13 @@ fn up_lanes(lacs: &[LacSockets], subscribers: &[Subscriber], shape: Shape) -> Re
     Ok(lanes)
 }
 
-fn down_lane(bed: &Bed, subscribers: &[Subscriber], shape: Shape) -> Result<Lane> {
+fn downstream_load(
+    bed: &BenchTopology,
+    subscribers: &[Subscriber],
+    shape: LoadProfile,
+) -> Result<SocketLoad> {
     let all: Vec<&Subscriber> = subscribers.iter().collect();
-    Ok(Lane {
+    Ok(SocketLoad {
         socket: sender(&bed.core, Some(CORE_PORT))?,
         messages: messages(&all, shape, |subscriber, octets| Message {
             octets: vec![0; octets - HEADERS],
@@ -201,7 +209,7 @@ fn down_lane(bed: &Bed, subscribers: &[Subscriber], shape: Shape) -> Result<Lane
 /// `shape` requires. A GSO burst belongs to one subscriber.
 fn messages(
     subscribers: &[&Subscriber],
-    shape: Shape,
+    shape: LoadProfile,
     datagram: impl Fn(&Subscriber, usize) -> Message,
 ) -> Vec<Message> {
     let sizes = shape.size.sequence();
@@ -213,7 +221,7 @@ fn messages(
         datagram(subscribers[number % subscribers.len()], size)
     };
     let cycle = subscribers.len() * sizes.len();
-    if shape.sending == Sending::Gso {
+    if shape.sending == SendMode::Gso {
         let burst = |number| {
             let Message { octets, to } = single(number);
             Message {
@@ -221,10 +229,13 @@ fn messages(
                 to,
             }
         };
-        return (0..cycle * (ROUND / together).max(1)).map(burst).collect();
+        return (0..cycle * (MIN_PREPARED_DATAGRAMS / together).max(1))
+            .map(burst)
+            .collect();
     }
     // The count must be a multiple of both the cycle length and the batch size.
-    let cycles = (1..).find(|cycles| cycle * cycles >= ROUND && (cycle * cycles).is_multiple_of(together));
+    let cycles = (1..)
+        .find(|cycles| cycle * cycles >= MIN_PREPARED_DATAGRAMS && (cycle * cycles).is_multiple_of(together));
     let count = cycle * cycles.expect("a train's length of cycles is a whole number of trains");
     let train = |first: usize| {
         let parts = (first..first + together).map(single);
@@ -260,8 +271,8 @@ mod tests {
         }
     }
 
-    fn shape(direction: Direction, sending: Sending, size: Size) -> Shape {
-        Shape {
+    fn shape(direction: Direction, sending: SendMode, size: Size) -> LoadProfile {
+        LoadProfile {
             direction,
             sending,
             size,
@@ -277,42 +288,42 @@ mod tests {
     }
 
     #[test]
-    fn plain_load_goes_round_the_sessions() {
+    fn plain_load_is_round_robin_over_sessions() {
         let all = [subscriber(0, 1), subscriber(0, 2), subscriber(0, 3)];
         let all: Vec<&Subscriber> = all.iter().collect();
         let messages = messages(
             &all,
-            shape(Direction::Down, Sending::Plain, Size::Octets(64)),
+            shape(Direction::Down, SendMode::Plain, Size::Octets(64)),
             message,
         );
-        assert!(messages.len() >= ROUND && messages.len().is_multiple_of(3));
+        assert!(messages.len() >= MIN_PREPARED_DATAGRAMS && messages.len().is_multiple_of(3));
         let firsts: Vec<u8> = messages.iter().take(4).map(|message| message.octets[0]).collect();
         assert_eq!(firsts, [1, 2, 3, 1]);
         assert!(messages.iter().all(|message| message.octets.len() == 64));
     }
 
     #[test]
-    fn a_burst_is_of_one_session_and_fits_a_datagram() {
+    fn gso_burst_of_one_session_fits_in_a_datagram() {
         let all = [subscriber(0, 1)];
         let all: Vec<&Subscriber> = all.iter().collect();
         for (octets, datagrams) in [(64, 64), (1400, 47)] {
-            let shape = shape(Direction::Down, Sending::Gso, Size::Octets(octets));
+            let shape = shape(Direction::Down, SendMode::Gso, Size::Octets(octets));
             let payload = usize::from(octets) - HEADERS;
             let messages = messages(&all, shape, |subscriber, octets| {
                 message(subscriber, octets - HEADERS)
             });
             assert_eq!(messages[0].octets.len(), payload * datagrams);
-            assert!(payload * datagrams <= BURST_OCTETS);
+            assert!(payload * datagrams <= MAX_BURST_BYTES);
         }
     }
 
     #[test]
-    fn plain_load_of_one_destination_leaves_in_trains() {
+    fn plain_load_to_one_destination_is_batched() {
         let all = [subscriber(0, 1), subscriber(0, 2), subscriber(0, 3)];
         let all: Vec<&Subscriber> = all.iter().collect();
-        let up = shape(Direction::Up, Sending::Plain, Size::Octets(64));
+        let up = shape(Direction::Up, SendMode::Plain, Size::Octets(64));
         let trains = messages(&all, up, message);
-        assert!(trains.len() >= ROUND / 16);
+        assert!(trains.len() >= MIN_PREPARED_DATAGRAMS / 16);
         assert!(trains.iter().all(|train| train.octets.len() == 16 * 64));
         let sessions: Vec<u8> = trains
             .iter()
@@ -326,7 +337,7 @@ mod tests {
                 .all(|(got, expected)| got == expected)
         );
         assert!(sessions.len().is_multiple_of(3));
-        let single = Shape { train: 1, ..up };
+        let single = LoadProfile { train: 1, ..up };
         assert!(
             messages(&all, single, message)
                 .iter()
@@ -335,10 +346,10 @@ mod tests {
     }
 
     #[test]
-    fn every_subscriber_gets_the_whole_mix() {
+    fn every_subscriber_gets_every_packet_size() {
         let all: Vec<Subscriber> = (1..=24).map(|session| subscriber(0, session)).collect();
         let all: Vec<&Subscriber> = all.iter().collect();
-        let messages = messages(&all, shape(Direction::Down, Sending::Plain, Size::Mix), message);
+        let messages = messages(&all, shape(Direction::Down, SendMode::Plain, Size::Mix), message);
         let of_first = messages.iter().filter(|message| message.octets[0] == 1);
         let sizes: Vec<usize> = of_first.map(|message| message.octets.len()).collect();
         let count = |octets| sizes.iter().filter(|size| **size == octets).count();

@@ -1,7 +1,9 @@
-//! `bench --isp-mix`: the CPU time that an LNS needs for the traffic of an ISP, in which some downloads are at their rate limit.
+//! `bench --isp-mix`: the CPU time that an LNS needs for the traffic of an ISP, in which some downloads are
+//! at their rate limit.
 //!
-//! A download at its limit cannot go faster, so the load grows by adding downloads, and mixed traffic in proportion. Each server
-//! gets the load that keeps its core about equally busy, because a server that is nearly idle cannot work in batches.
+//! A download at its limit cannot go faster, so the load grows by adding downloads, and mixed traffic in
+//! proportion. Each server gets the load that keeps its core about equally busy, because a server that is
+//! nearly idle cannot work in batches.
 
 mod generator;
 mod report;
@@ -14,15 +16,15 @@ use std::time::{Duration, Instant};
 use holdfast_lab::node_config::Settings;
 
 use self::generator::Generator;
-use self::report::{Measured, MixResult};
+use self::report::{MixMeasurement, MixResult};
 use self::traffic::{DOWNLOAD_BYTES, DOWNLOADS_MAX, MIXED_PER_DOWNLOAD, Traffic};
 use super::cores::{self, Cores};
 use super::fast_path;
-use super::frame_loop::Threads;
+use super::frame_loop::NapiThreads;
 use super::run::LINK_PREFIXES;
-use super::server::{Kind, Server};
+use super::server::{Server, ServerKind};
 use super::sessions::{Layout, Sessions};
-use super::topology::{Bed, LACS};
+use super::topology::{BenchTopology, LACS};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
@@ -38,7 +40,7 @@ const POLICY: &str =
 /// An aggregate rate limit that the load never reaches.
 const AGGREGATE: &str = "[[aggregate]]\nname = 'all'\nrate_down = '100G'\nrate_up = '100G'\n";
 /// A rate-limited download sends at this multiple of its limit, until its window is full.
-const EAGERNESS: f64 = 1.15;
+const OVERLOAD_FACTOR: f64 = 1.15;
 /// The load is raised until the server's core is this busy.
 const BUSY_PERCENT: f64 = 80.0;
 /// The fast path can outrun the generator, so the load stays below this fraction of the highest delivered
@@ -55,7 +57,7 @@ const MEASURED: Duration = Duration::from_secs(3);
 /// The server and configuration under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "snake_case")]
-enum Subject {
+enum ServerVariant {
     Limited,
     /// With `rate_mode = "police"`.
     Policed,
@@ -67,7 +69,7 @@ enum Subject {
     BaselineUnlimited,
 }
 
-impl Subject {
+impl ServerVariant {
     fn is_limited(self) -> bool {
         matches!(self, Self::Limited | Self::Policed | Self::BaselineLimited)
     }
@@ -85,28 +87,30 @@ enum Workload {
 pub fn isp_mix(program: &Path, baseline: Option<&Path>, rounds: usize) -> Result<MixResult> {
     let cores = Cores::divide(&cores::allowed()?, 1);
     cores::pin(&cores.others)?;
-    let bed = Bed::build(1)?;
+    let bed = BenchTopology::build(1)?;
     bed.enable_ipv6()?;
-    let threads = Threads::pin(&bed, &cores)?;
+    let threads = NapiThreads::pin(&bed, &cores)?;
     threads.preempt_processes()?;
     generator::prepare(&bed, &cores)?;
     let mut subjects = Vec::from(
         [
-            Subject::Limited,
-            Subject::Policed,
-            Subject::Unlimited,
-            Subject::L2tpns,
+            ServerVariant::Limited,
+            ServerVariant::Policed,
+            ServerVariant::Unlimited,
+            ServerVariant::L2tpns,
         ]
         .map(|one| (one, program)),
     );
     if let Some(baseline) = baseline {
-        subjects.extend([Subject::BaselineLimited, Subject::BaselineUnlimited].map(|one| (one, baseline)));
+        subjects.extend(
+            [ServerVariant::BaselineLimited, ServerVariant::BaselineUnlimited].map(|one| (one, baseline)),
+        );
     }
     let mut result = MixResult::default();
     for _ in 0..rounds {
         for (subject, program) in &subjects {
             let (server, _sessions, generator) = start(&bed, &cores, *subject, program)?;
-            let mut stand = Stand {
+            let mut stand = MixFixture {
                 subject: *subject,
                 server,
                 generator,
@@ -128,24 +132,28 @@ pub fn isp_mix(program: &Path, baseline: Option<&Path>, rounds: usize) -> Result
 }
 
 fn start(
-    bed: &Bed,
+    bed: &BenchTopology,
     cores: &Cores,
-    subject: Subject,
+    subject: ServerVariant,
     program: &Path,
 ) -> Result<(Server, Sessions, Generator)> {
-    let is_holdfast = subject != Subject::L2tpns;
+    let is_holdfast = subject != ServerVariant::L2tpns;
     let settings = Settings {
         shards: 1,
         pool_lines: LINK_PREFIXES.to_owned(),
         sections: match subject {
-            Subject::Limited => [POLICY, AGGREGATE].concat(),
-            Subject::Policed => [POLICY, "rate_mode = 'police'\n", AGGREGATE].concat(),
-            Subject::BaselineLimited => POLICY.to_owned(),
+            ServerVariant::Limited => [POLICY, AGGREGATE].concat(),
+            ServerVariant::Policed => [POLICY, "rate_mode = 'police'\n", AGGREGATE].concat(),
+            ServerVariant::BaselineLimited => POLICY.to_owned(),
             _ => String::new(),
         },
         ..Settings::default()
     };
-    let kind = if is_holdfast { Kind::Fast } else { Kind::L2tpns };
+    let kind = if is_holdfast {
+        ServerKind::Fast
+    } else {
+        ServerKind::L2tpns
+    };
     let server = Server::start(kind, bed, cores, settings, program)?;
     let layout = Layout {
         lacs: LACS,
@@ -158,25 +166,25 @@ fn start(
     sessions.open_tunnels()?;
     sessions.dial(SUBSCRIBERS)?;
     sessions.expect_forwarding()?;
-    let mut members = fast_path::members(&sessions.subscribers);
+    let mut members = fast_path::loop_sessions(&sessions.subscribers);
     if let Server::Holdfast(node) = &server {
         fast_path::move_to_ipv6(members.iter_mut().step_by(IPV6_EVERY), node)?;
     }
     // Fails if the fast path is configured but not running.
-    fast_path::by_kernel(&server)?;
+    fast_path::fast_path_packets(&server)?;
     let generator = Generator::attach(bed, &Traffic::of(bed, &members)?)?;
     Ok((server, sessions, generator))
 }
 
-struct Stand<'a> {
-    subject: Subject,
+struct MixFixture<'a> {
+    subject: ServerVariant,
     server: Server,
     generator: Generator,
-    threads: &'a Threads,
+    threads: &'a NapiThreads,
 }
 
-impl Stand<'_> {
-    fn measure(&mut self, workload: Workload) -> Result<Measured> {
+impl MixFixture<'_> {
+    fn measure(&mut self, workload: Workload) -> Result<MixMeasurement> {
         let whole = |downloads: f64| (downloads.round() as u32).clamp(1, DOWNLOADS_MAX);
         let (mut wanted, mut most) = (8.0, 0.0_f64);
         for _ in 0..CALIBRATION_STEPS {
@@ -188,28 +196,35 @@ impl Stand<'_> {
         self.run(workload, whole(wanted.min(HEADROOM * most)), MEASURED)
     }
 
-    fn run(&mut self, workload: Workload, downloads: u32, time: Duration) -> Result<Measured> {
+    fn run(&mut self, workload: Workload, downloads: u32, time: Duration) -> Result<MixMeasurement> {
         let at_limit = f64::from(downloads) * RATE / 8.0 / f64::from(DOWNLOAD_BYTES);
         let mixed_rate = match workload {
             Workload::Mix => at_limit * MIXED_PER_DOWNLOAD,
             Workload::Downloads => 0.0,
         };
-        let eagerness = if self.subject.is_limited() { EAGERNESS } else { 1.0 };
+        let eagerness = if self.subject.is_limited() {
+            OVERLOAD_FACTOR
+        } else {
+            1.0
+        };
         self.generator
             .start(mixed_rate, downloads, at_limit * eagerness, SETTLE + time + SLACK)?;
         sleep(SETTLE);
         let pid = [self.server.pid()];
-        let ([cpu_before, _], before, start) =
-            (self.threads.used(pid)?, self.generator.counted()?, Instant::now());
+        let ([cpu_before, _], before, start) = (
+            self.threads.cpu_times(pid)?,
+            self.generator.counters()?,
+            Instant::now(),
+        );
         sleep(time);
-        let (seconds, after) = (start.elapsed().as_secs_f64(), self.generator.counted()?);
-        let cpu = (self.threads.used(pid)?[0] - cpu_before).as_secs_f64();
+        let (seconds, after) = (start.elapsed().as_secs_f64(), self.generator.counters()?);
+        let cpu = (self.threads.cpu_times(pid)?[0] - cpu_before).as_secs_f64();
         sleep(2 * SLACK);
         let [mixed, bulk] = [0, 1].map(|stream| after[stream] - before[stream]);
         if bulk.received == 0.0 {
-            return Err(format!("{:?} forwards nothing\n{}", self.subject, self.server.words()).into());
+            return Err(format!("{:?} forwards nothing\n{}", self.subject, self.server.log_tail()).into());
         }
-        Ok(Measured {
+        Ok(MixMeasurement {
             subject: self.subject,
             workload,
             downloads,

@@ -7,7 +7,7 @@ use holdfast_host::{Error, Result};
 use holdfast_lab::next_lns;
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
 
-use super::topology::{Bed, CORE};
+use super::topology::{BenchTopology, CORE};
 
 /// Listen address of the next LNS.
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 3);
@@ -18,7 +18,7 @@ pub fn sections() -> String {
 }
 
 /// Starts the next LNS on the cores that the server does not use.
-pub fn start(bed: &Bed, program: &Path) -> Result<NodeUnderTest> {
+pub fn start(bed: &BenchTopology, program: &Path) -> Result<NodeUnderTest> {
     bed.core.ip(&format!("addr replace {ADDRESS}/24 dev eth0"))?;
     let settings = Settings {
         // An XDP program on the core's interface would disturb the count of arrivals.
@@ -33,16 +33,16 @@ pub fn start(bed: &Bed, program: &Path) -> Result<NodeUnderTest> {
 
 /// Keeps the next LNS frozen until dropped. Its interface still counts packets, and its full socket drops
 /// them cheaply.
-pub struct Asleep<'a>(&'a NodeUnderTest);
+pub struct FreezeGuard<'a>(&'a NodeUnderTest);
 
-impl<'a> Asleep<'a> {
+impl<'a> FreezeGuard<'a> {
     pub fn new(node: &'a NodeUnderTest) -> Result<Self> {
         node.daemon.freeze().map_err(Error::unmet)?;
         Ok(Self(node))
     }
 }
 
-impl Drop for Asleep<'_> {
+impl Drop for FreezeGuard<'_> {
     fn drop(&mut self) {
         // Thawing fails only if the process has exited, which the next case detects.
         let _ = self.0.daemon.thaw();

@@ -10,15 +10,15 @@ use holdfast_host::apt::install_missing;
 use holdfast_host::{Error, Result};
 use holdfast_lab::{cleanup, l2tpns};
 
-use super::cases::{self, Sending};
+use super::cases::{self, SendMode};
 use super::results::{Document, FORMAT, Machine, Results, comparisons};
 use super::run::{self, Plan};
-use super::server::Kind;
+use super::server::ServerKind;
 use super::table;
 use super::udp::Times;
 
 /// Required programs and their Debian packages.
-const NEEDED: &[(&str, &str)] = &[
+const REQUIRED_PROGRAMS: &[(&str, &str)] = &[
     ("ip", "iproute2"),
     ("ethtool", "ethtool"),
     ("iperf3", "iperf3"),
@@ -38,7 +38,7 @@ const FULL: Times = Times {
 
 /// Options of the forwarding benchmarks.
 #[derive(Clone, Debug, clap::Args)]
-pub struct PathOptions {
+pub struct ForwardingOptions {
     /// Run only eight forwarding cases: 64 and 1400 bytes, TCP and fast path, upstream and downstream
     #[arg(long)]
     pub quick: bool,
@@ -49,8 +49,8 @@ pub struct PathOptions {
     #[arg(long, default_value_t = 2)]
     pub rounds: usize,
     /// Type of load for the `--quick` cases
-    #[arg(long, value_enum, default_value_t = Sending::Plain)]
-    pub load: Sending,
+    #[arg(long, value_enum, default_value_t = SendMode::Plain)]
+    pub load: SendMode,
     /// Number of LACs for cases with 1,000 sessions; cases with up to 100 sessions use one LAC
     #[arg(long, default_value_t = 10)]
     pub lacs: u16,
@@ -61,10 +61,10 @@ pub struct PathOptions {
     pub train: usize,
     /// Measure only this LNS; may be repeated
     #[arg(long, value_enum, value_name = "SERVER")]
-    pub server: Vec<Kind>,
+    pub server: Vec<ServerKind>,
 }
 
-impl PathOptions {
+impl ForwardingOptions {
     /// Runs the selected cases and prints the results. Also writes them to the file `json`, if given.
     pub fn run(&self, program: &Path, json: Option<&Path>) -> Result<ExitCode> {
         if !nix::unistd::Uid::effective().is_root() {
@@ -73,7 +73,7 @@ impl PathOptions {
             ));
         }
         cleanup::install_for_namespaces().map_err(|source| Error::io("signals", source))?;
-        install_missing(NEEDED)?;
+        install_missing(REQUIRED_PROGRAMS)?;
         let plan = self.plan(program);
         let versions = versions(&plan)?;
         let (results, settings) = run::run(&plan)?;
@@ -93,9 +93,11 @@ impl PathOptions {
         } else {
             cases::full()
         };
-        stages.iter_mut().for_each(|stage| stage.keep(&self.only));
+        stages
+            .iter_mut()
+            .for_each(|stage| stage.retain_matching(&self.only));
         let servers = if self.server.is_empty() {
-            vec![Kind::Holdfast, Kind::L2tpns]
+            vec![ServerKind::Holdfast, ServerKind::L2tpns]
         } else {
             self.server.clone()
         };
@@ -113,14 +115,14 @@ impl PathOptions {
     }
 }
 
-fn versions(plan: &Plan) -> Result<Vec<(Kind, String)>> {
+fn versions(plan: &Plan) -> Result<Vec<(ServerKind, String)>> {
     let mut versions = Vec::new();
-    if plan.servers.contains(&Kind::Holdfast) {
+    if plan.servers.contains(&ServerKind::Holdfast) {
         let text = holdfast_host::command::run(Command::new(&plan.program).arg("--version"))?;
-        versions.push((Kind::Holdfast, text.trim().to_owned()));
+        versions.push((ServerKind::Holdfast, text.trim().to_owned()));
     }
-    if plan.servers.contains(&Kind::L2tpns) {
-        versions.push((Kind::L2tpns, l2tpns::version()?));
+    if plan.servers.contains(&ServerKind::L2tpns) {
+        versions.push((ServerKind::L2tpns, l2tpns::version()?));
     }
     for (kind, version) in &versions {
         println!("{kind}: {version}");
@@ -128,7 +130,7 @@ fn versions(plan: &Plan) -> Result<Vec<(Kind, String)>> {
     Ok(versions)
 }
 
-fn document(results: Results, settings: Vec<String>, versions: Vec<(Kind, String)>) -> Document {
+fn document(results: Results, settings: Vec<String>, versions: Vec<(ServerKind, String)>) -> Document {
     let time = SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .map_or(0, |time| time.as_secs());

@@ -132,7 +132,7 @@ pub fn pseudo_sum(ip: &[u8], length: u16) -> u16 {
 }
 
 /// Whether the TCP checksum of an IPv4 packet without IP options is valid.
-pub fn tcp_checksum_holds(packet: &[u8]) -> bool {
+pub fn tcp_checksum_is_valid(packet: &[u8]) -> bool {
     let length = u16::try_from(packet.len() - IP_HEADER).expect("no packet is longer");
     let pseudo = pseudo_sum(&packet[..IP_HEADER], length);
     sum(u32::from(pseudo), &packet[IP_HEADER..]) == 0xffff
@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_packet_of_the_load_has_its_length_and_right_checksums() {
+    fn udp_packet_has_requested_length_and_valid_checksums() {
         let (source, destination) = (
             "100.64.0.2:4000".parse().unwrap(),
             "198.51.100.1:9".parse().unwrap(),
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_data_message_names_the_call_as_the_lns_does() {
+    fn data_message_uses_the_lns_tunnel_and_session_ids() {
         let ids = CallIds {
             is_v3: false,
             lac: 0,
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn the_packet_in_a_message_is_found_behind_any_header_of_the_servers() {
+    fn inner_packet_is_found_after_each_header_variant() {
         for message in [
             &[0x00, 0x02, 0, 1, 0, 1, 0xff, 0x03, 0x00, 0x21, 0x45][..],
             &[0x00, 0x02, 0, 1, 0, 1, 0x00, 0x21, 0x45],

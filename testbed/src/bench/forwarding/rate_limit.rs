@@ -4,16 +4,16 @@ use std::time::{Duration, Instant};
 
 use holdfast_host::{Error, Result};
 
-use super::cpu::Used;
-use super::udp::Path;
+use super::cpu::CpuTime;
+use super::udp::LoadPath;
 
 /// The load starts this long before the measurement, so that the burst allowance is used up and the queue is
 /// full.
-const BEFORE: Duration = Duration::from_secs(1);
-const TIME: Duration = Duration::from_secs(10);
+const WARM_UP: Duration = Duration::from_secs(1);
+const MEASUREMENT_TIME: Duration = Duration::from_secs(10);
 /// Offered load as a multiple of the limit: a moderate overload.
-const OFFERED: f64 = 1.3;
-const OCTET: f64 = 8.0;
+const OVERLOAD_FACTOR: f64 = 1.3;
+const BITS_PER_BYTE: f64 = 8.0;
 
 /// The measured throughput and CPU use.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -25,17 +25,20 @@ pub struct Rate {
 }
 
 /// Overloads sessions whose rate limits add up to `allowed` bit/s, with packets of `octets` bytes.
-pub fn measure(path: &Path<'_>, octets: usize, allowed: f64, server: u32) -> Result<Rate> {
-    let offered = allowed * OFFERED / (octets as f64 * OCTET);
+pub fn measure(path: &LoadPath<'_>, octets: usize, allowed: f64, server: u32) -> Result<Rate> {
+    let offered = allowed * OVERLOAD_FACTOR / (octets as f64 * BITS_PER_BYTE);
     path.step(1000.0, Duration::from_millis(100))?;
     std::thread::scope(|scope| {
-        let load = scope.spawn(|| path.load.run(path.places, offered, BEFORE + TIME + BEFORE));
-        std::thread::sleep(BEFORE);
-        let (before, used, start) = (path.arrivals.read()?, Used::now(server)?, Instant::now());
-        std::thread::sleep(TIME);
+        let load = scope.spawn(|| {
+            path.load
+                .run(path.places, offered, WARM_UP + MEASUREMENT_TIME + WARM_UP)
+        });
+        std::thread::sleep(WARM_UP);
+        let (before, used, start) = (path.arrivals.read()?, CpuTime::now(server)?, Instant::now());
+        std::thread::sleep(MEASUREMENT_TIME);
         let arrived = path.arrivals.read()?.since(before);
         let seconds = start.elapsed().as_secs_f64();
-        let used = Used::now(server)?.since(used);
+        let used = CpuTime::now(server)?.since(used);
         let sent = load.join().expect("a generator does not panic")?;
         if (sent.datagrams as f64 / sent.seconds) < offered * 0.97 {
             return Err(Error::unmet(format!(
@@ -45,7 +48,7 @@ pub fn measure(path: &Path<'_>, octets: usize, allowed: f64, server: u32) -> Res
         let payload = sent.payload as f64 / sent.datagrams as f64 + path.growth as f64;
         let packets = arrived.payload() as f64 / payload;
         Ok(Rate {
-            bits_per_second: packets * octets as f64 * OCTET / seconds,
+            bits_per_second: packets * octets as f64 * BITS_PER_BYTE / seconds,
             server_busy: (used.user + used.system) / seconds * 100.0,
         })
     })

@@ -12,7 +12,7 @@ const PRECISION: f64 = 0.02;
 const GROWTH: f64 = 1.6;
 /// The generator is the bottleneck if it stays below this fraction of the requested rate `SHORTFALLS` times
 /// in a row.
-const REACHED: f64 = 0.97;
+const MIN_OFFERED_FRACTION: f64 = 0.97;
 const SHORTFALLS: u32 = 3;
 /// Lowest rate to try, in packets per second.
 const FLOOR: f64 = 1000.0;
@@ -27,7 +27,7 @@ pub struct Step {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Found {
+pub struct SearchResult {
     /// Packets per second. 0 if even the lowest rate lost too many packets.
     pub rate: f64,
     /// The generator could not offer more.
@@ -73,7 +73,7 @@ impl Search {
         if step.loss <= TOLERANCE {
             self.repeated = false;
             self.good = self.good.max(step.offered);
-            if step.offered < self.next * REACHED {
+            if step.offered < self.next * MIN_OFFERED_FRACTION {
                 self.shortfalls += 1;
                 self.generator_bound = self.shortfalls == SHORTFALLS;
                 return;
@@ -95,8 +95,8 @@ impl Search {
         };
     }
 
-    pub fn found(&self) -> Found {
-        Found {
+    pub fn found(&self) -> SearchResult {
+        SearchResult {
             rate: self.good,
             generator_bound: self.generator_bound,
         }
@@ -109,7 +109,7 @@ mod tests {
 
     /// Runs a search with a server limited to `capacity` and a generator limited to `ceiling`. Returns the
     /// result and the number of steps.
-    fn search(hint: f64, capacity: f64, ceiling: f64) -> (Found, u32) {
+    fn search(hint: f64, capacity: f64, ceiling: f64) -> (SearchResult, u32) {
         let mut search = Search::new(hint);
         let mut steps = 0;
         while let Some(rate) = search.poll_rate() {
@@ -133,21 +133,21 @@ mod tests {
     }
 
     #[test]
-    fn a_generator_at_its_end_is_named() {
+    fn generator_limit_is_reported() {
         let (found, _) = search(100_000.0, 900_000.0, 600_000.0);
         assert_eq!(found.rate, 600_000.0);
         assert!(found.generator_bound);
     }
 
     #[test]
-    fn a_server_a_little_slower_than_the_generator_is_not_the_generator() {
+    fn server_just_below_generator_limit_is_not_generator_bound() {
         let (found, _) = search(400_000.0, 550_000.0, 600_000.0);
         assert!((535_000.0..=551_000.0).contains(&found.rate), "{found:?}");
         assert!(!found.generator_bound);
     }
 
     #[test]
-    fn one_stall_does_not_count_and_two_do() {
+    fn rate_is_lowered_only_after_two_lossy_steps() {
         let mut search = Search::new(100_000.0);
         let bad = Step {
             offered: 100_000.0,

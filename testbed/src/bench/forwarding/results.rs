@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::server::Kind;
+use super::server::ServerKind;
 
 /// Version of the file that `--json` writes.
 pub const FORMAT: u32 = 1;
@@ -77,7 +77,7 @@ impl Range {
 /// One server's values in a row.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Values {
-    pub server: Kind,
+    pub server: ServerKind,
     /// One value per round. `None` if the round gave no result; a note explains why.
     pub values: Vec<Option<f64>>,
     /// All zero if no round gave a result.
@@ -99,7 +99,7 @@ pub struct Row {
 }
 
 impl Row {
-    pub fn of(&self, server: Kind) -> Option<&Values> {
+    pub fn of(&self, server: ServerKind) -> Option<&Values> {
         self.servers.iter().find(|values| values.server == server)
     }
 }
@@ -112,7 +112,7 @@ pub struct Results {
 
 impl Results {
     /// Adds a server's readings for one case.
-    pub fn add(&mut self, cell: &str, server: Kind, readings: Vec<Reading>) {
+    pub fn add(&mut self, cell: &str, server: ServerKind, readings: Vec<Reading>) {
         for reading in readings {
             let name = match reading.metric.name {
                 "" => cell.to_owned(),
@@ -140,7 +140,7 @@ impl Results {
             values
                 .notes
                 .extend(reading.note.filter(|note| !values.notes.contains(note)));
-            row.ratio = ratio(row, Kind::Holdfast, row, Kind::L2tpns);
+            row.ratio = ratio(row, ServerKind::Holdfast, row, ServerKind::L2tpns);
         }
     }
 
@@ -165,7 +165,7 @@ impl Results {
 }
 
 /// Divides the values of `server` in `row` by those of `other` in `other_row`, round by round.
-fn ratio(row: &Row, server: Kind, other_row: &Row, other: Kind) -> Option<Range> {
+fn ratio(row: &Row, server: ServerKind, other_row: &Row, other: ServerKind) -> Option<Range> {
     let (ours, theirs) = (row.of(server)?, other_row.of(other)?);
     let pairs = ours.values.iter().zip(&theirs.values);
     let ratios: Vec<f64> = pairs
@@ -183,7 +183,7 @@ pub struct Document {
     pub time: u64,
     pub machine: Machine,
     /// Versions of the servers.
-    pub versions: Vec<(Kind, String)>,
+    pub versions: Vec<(ServerKind, String)>,
     /// Host and interface settings, which are the same for all servers.
     pub settings: Vec<String>,
     pub rows: Vec<Row>,
@@ -205,7 +205,7 @@ pub fn comparisons(all: &[Row]) -> Vec<Comparison> {
     // Secondary metrics have a space in their row name.
     let rows: Vec<&Row> = all.iter().filter(|row| !row.cell.contains(' ')).collect();
     let against_bare = rows.iter().filter_map(|row| {
-        let ratio = ratio(row, Kind::Holdfast, row, Kind::Bare)?;
+        let ratio = ratio(row, ServerKind::Holdfast, row, ServerKind::Bare)?;
         Some(Comparison {
             cell: row.cell.clone(),
             against: "the bare forwarder".into(),
@@ -218,13 +218,14 @@ pub fn comparisons(all: &[Row]) -> Vec<Comparison> {
         Some(Comparison {
             cell: row.cell.clone(),
             against: "one shard on one core".into(),
-            ratio: ratio(row, Kind::Holdfast, one, Kind::Holdfast)?,
+            ratio: ratio(row, ServerKind::Holdfast, one, ServerKind::Holdfast)?,
         })
     });
     let against_itself = rows.iter().filter_map(|row| {
-        let of = |kind| ratio(row, kind, row, Kind::Holdfast);
-        let without_rates = of(Kind::Rated).map(|ratio| (WITHOUT_RATES, ratio));
-        let (against, ratio) = without_rates.or_else(|| Some((WITHOUT_SWITCHING, of(Kind::Forwarding)?)))?;
+        let of = |kind| ratio(row, kind, row, ServerKind::Holdfast);
+        let without_rates = of(ServerKind::Rated).map(|ratio| (WITHOUT_RATES, ratio));
+        let (against, ratio) =
+            without_rates.or_else(|| Some((WITHOUT_SWITCHING, of(ServerKind::Forwarding)?)))?;
         Some(Comparison {
             cell: row.cell.clone(),
             against: against.into(),
@@ -234,13 +235,13 @@ pub fn comparisons(all: &[Row]) -> Vec<Comparison> {
     against_bare
         .chain(against_one_shard)
         .chain(against_itself)
-        .chain(of_fast_path(all))
+        .chain(fast_path_comparisons(all))
         .collect()
 }
 
 /// Compares the fast path's packet rate, CPU cost and latency with those of the other servers; a ratio above
 /// 1 is better. Also compares L2TPv3, filters and IPv6 with the same path without them.
-fn of_fast_path(rows: &[Row]) -> Vec<Comparison> {
+fn fast_path_comparisons(rows: &[Row]) -> Vec<Comparison> {
     let mut found = Vec::new();
     for row in rows {
         let mut add = |server, other_row: &Row, other, against: &str| {
@@ -255,15 +256,30 @@ fn of_fast_path(rows: &[Row]) -> Vec<Comparison> {
                 ratio,
             }));
         };
-        add(Kind::Fast, row, Kind::Holdfast, "its slow path");
-        add(Kind::Fast, row, Kind::L2tpns, "l2tpns");
-        add(Kind::Fast, row, Kind::Kernel, "a kernel that only routes");
-        add(Kind::V3, row, Kind::Holdfast, "L2TPv2 on the slow path");
-        add(Kind::FastV3, row, Kind::Fast, "L2TPv2 on the fast path");
-        add(Kind::Ruled, row, Kind::Fast, WITHOUT_RULES);
+        add(ServerKind::Fast, row, ServerKind::Holdfast, "its slow path");
+        add(ServerKind::Fast, row, ServerKind::L2tpns, "l2tpns");
+        add(
+            ServerKind::Fast,
+            row,
+            ServerKind::Kernel,
+            "a kernel that only routes",
+        );
+        add(
+            ServerKind::V3,
+            row,
+            ServerKind::Holdfast,
+            "L2TPv2 on the slow path",
+        );
+        add(
+            ServerKind::FastV3,
+            row,
+            ServerKind::Fast,
+            "L2TPv2 on the fast path",
+        );
+        add(ServerKind::Ruled, row, ServerKind::Fast, WITHOUT_RULES);
         let ipv4 = row.cell.replace("-ipv6", "");
         if let Some(ipv4) = rows.iter().find(|other| other.cell == ipv4 && ipv4 != row.cell) {
-            add(Kind::Fast, ipv4, Kind::Fast, "itself with IPv4");
+            add(ServerKind::Fast, ipv4, ServerKind::Fast, "itself with IPv4");
         }
     }
     found
@@ -296,11 +312,11 @@ mod tests {
     }
 
     #[test]
-    fn ratios_are_of_the_same_round() {
+    fn ratios_pair_values_of_the_same_round() {
         let mut results = Results::default();
         for (ours, theirs) in [(200.0, 100.0), (900.0, 300.0), (600.0, 600.0)] {
-            results.add("up", Kind::Holdfast, reading(ours));
-            results.add("up", Kind::L2tpns, reading(theirs));
+            results.add("up", ServerKind::Holdfast, reading(ours));
+            results.add("up", ServerKind::L2tpns, reading(theirs));
         }
         let [row] = results.rows() else {
             panic!("one row: {results:?}")
@@ -311,23 +327,23 @@ mod tests {
             maximum: 3.0,
         };
         assert_eq!(row.ratio, Some(expected));
-        assert_eq!(row.of(Kind::Holdfast).unwrap().range.median, 600.0);
-        assert_eq!(row.of(Kind::Holdfast).unwrap().notes, ["fast"]);
+        assert_eq!(row.of(ServerKind::Holdfast).unwrap().range.median, 600.0);
+        assert_eq!(row.of(ServerKind::Holdfast).unwrap().notes, ["fast"]);
     }
 
     #[test]
-    fn a_round_without_a_figure_counts_for_nothing() {
+    fn round_without_a_result_is_ignored() {
         let mut results = Results::default();
         for (ours, theirs) in [(200.0, f64::NAN), (300.0, 100.0)] {
-            results.add("up", Kind::Holdfast, reading(ours));
-            results.add("up", Kind::L2tpns, reading(theirs));
+            results.add("up", ServerKind::Holdfast, reading(ours));
+            results.add("up", ServerKind::L2tpns, reading(theirs));
         }
         let row = &results.rows()[0];
         assert_eq!(
             row.ratio.map(|ratio| (ratio.minimum, ratio.maximum)),
             Some((3.0, 3.0))
         );
-        let theirs = row.of(Kind::L2tpns).unwrap();
+        let theirs = row.of(ServerKind::L2tpns).unwrap();
         assert_eq!(
             (&theirs.values[..], theirs.range.median),
             (&[None, Some(100.0)][..], 100.0)
@@ -335,20 +351,20 @@ mod tests {
     }
 
     #[test]
-    fn a_server_alone_has_no_ratio_and_nothing_to_nothing_neither() {
+    fn no_ratio_if_the_reference_is_missing_or_zero() {
         let mut results = Results::default();
-        results.add("up", Kind::Holdfast, reading(1.0));
+        results.add("up", ServerKind::Holdfast, reading(1.0));
         assert_eq!(results.rows()[0].ratio, None);
-        results.add("up", Kind::L2tpns, reading(0.0));
+        results.add("up", ServerKind::L2tpns, reading(0.0));
         assert_eq!(results.rows()[0].ratio, None);
     }
 
     #[test]
     fn more_shards_are_compared_with_one_and_tcp_with_the_bare_forwarder() {
         let mut results = Results::default();
-        results.add("tcp-up-f1", Kind::Holdfast, reading(8.0));
-        results.add("tcp-up-f1", Kind::Bare, reading(10.0));
-        results.add("2-shards/tcp-up-f1", Kind::Holdfast, reading(12.0));
+        results.add("tcp-up-f1", ServerKind::Holdfast, reading(8.0));
+        results.add("tcp-up-f1", ServerKind::Bare, reading(10.0));
+        results.add("2-shards/tcp-up-f1", ServerKind::Holdfast, reading(12.0));
         let found: Vec<(String, f64)> = comparisons(results.rows())
             .into_iter()
             .map(|comparison| (comparison.cell, comparison.ratio.median))
@@ -363,14 +379,17 @@ mod tests {
     }
 
     #[test]
-    fn the_fast_path_is_compared_by_packets_and_by_what_they_cost() {
+    fn fast_path_is_compared_by_packet_rate_and_cpu_cost() {
         let mut results = Results::default();
         let cost = Metric {
             name: "cost",
             unit: COST,
             better: Better::Lower,
         };
-        for (server, rate, nanoseconds) in [(Kind::Fast, 600.0, 200.0), (Kind::L2tpns, 100.0, 1800.0)] {
+        for (server, rate, nanoseconds) in [
+            (ServerKind::Fast, 600.0, 200.0),
+            (ServerKind::L2tpns, 100.0, 1800.0),
+        ] {
             let cost = Reading {
                 metric: cost,
                 value: nanoseconds,
@@ -378,7 +397,7 @@ mod tests {
             };
             results.add("fast/up", server, [reading(rate), vec![cost]].concat());
         }
-        results.add("fast/up-ipv6", Kind::Fast, reading(300.0));
+        results.add("fast/up-ipv6", ServerKind::Fast, reading(300.0));
         let found: Vec<(String, String, f64)> = comparisons(results.rows())
             .into_iter()
             .map(|comparison| (comparison.cell, comparison.against, comparison.ratio.median))
@@ -395,10 +414,10 @@ mod tests {
     }
 
     #[test]
-    fn the_document_is_written_as_documented() {
+    fn json_rows_have_the_documented_format() {
         let mut results = Results::default();
-        results.add("udp-up-plain-64-s1", Kind::Holdfast, reading(2.0));
-        results.add("udp-up-plain-64-s1", Kind::L2tpns, reading(1.0));
+        results.add("udp-up-plain-64-s1", ServerKind::Holdfast, reading(2.0));
+        results.add("udp-up-plain-64-s1", ServerKind::L2tpns, reading(1.0));
         let text = serde_json::to_value(results.rows()).unwrap();
         let expected = serde_json::json!([{
             "cell": "udp-up-plain-64-s1",

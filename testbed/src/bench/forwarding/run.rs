@@ -7,21 +7,21 @@ use std::time::{Duration, Instant};
 use holdfast_host::{Error, Result};
 use holdfast_lab::node_config::Settings;
 
-use super::cases::{Cell, L2TPNS_CROWD, Size, Stage, UNREACHED};
+use super::cases::{BenchCase, CaseGroup, L2TPNS_MAX_SESSIONS, Size, UNREACHABLE_RATE};
 use super::cores::{self, Cores};
-use super::fixture::{RATE, Stand, reading, tcp_reading};
-use super::frame_loop::Threads;
-use super::load_builder::{self, Shape};
+use super::fixture::{PACKET_RATE, ServerFixture, reading, tcp_reading};
+use super::frame_loop::NapiThreads;
+use super::load_builder::{self, LoadProfile};
 use super::results::{Reading, Results};
-use super::server::{Kind, Server, policy, rules};
+use super::server::{Server, ServerKind, policy, rules};
 use super::sessions::{Layout, Sessions};
-use super::table::{label, short};
-use super::topology::{Bed, LACS};
+use super::table::{format_si, label};
+use super::topology::{BenchTopology, LACS};
 use super::udp::{self, Times};
 use super::{fast_path, next_lns, setup_rate, tcp};
 
 /// Tolerance for one or two ARP packets during a count.
-const STRAYS: u64 = 200;
+const STRAY_BYTES: u64 = 200;
 /// The first attempt may be disturbed by neighbour resolution.
 const ATTEMPTS: u32 = 4;
 /// Pool setting that gives the sessions IPv6.
@@ -33,7 +33,7 @@ const RULES: u8 = 8;
 #[derive(Clone, Debug)]
 pub struct Plan {
     pub program: PathBuf,
-    pub stages: Vec<Stage>,
+    pub stages: Vec<CaseGroup>,
     /// Each round measures every server once.
     pub rounds: usize,
     pub times: Times,
@@ -43,7 +43,7 @@ pub struct Plan {
     pub latency: Duration,
     /// Datagrams per batch of plain load.
     pub train: usize,
-    pub servers: Vec<Kind>,
+    pub servers: Vec<ServerKind>,
     /// LACs over which the tunnels are spread.
     pub lacs: u16,
 }
@@ -57,7 +57,7 @@ pub fn run(plan: &Plan) -> Result<(Results, Vec<String>)> {
         let cores = Cores::divide(&all, stage.cores);
         // Child threads and processes inherit this affinity, so only the server runs on the server's cores.
         cores::pin(&cores.others)?;
-        let bed = Bed::build(1)?;
+        let bed = BenchTopology::build(1)?;
         if settings.is_empty() {
             settings = bed.settings();
             settings.push(format!(
@@ -76,16 +76,16 @@ pub fn run(plan: &Plan) -> Result<(Results, Vec<String>)> {
             }
         );
         ceilings(plan, stage, &bed, &cores, &mut results)?;
-        let threads = stage.has_wheels().then(|| Threads::pin(&bed, &cores));
+        let threads = stage.has_loop_cases().then(|| NapiThreads::pin(&bed, &cores));
         let threads = threads.transpose()?;
         if stage.has_ipv6() {
             bed.enable_ipv6()?;
         }
         for round in 1..=plan.rounds {
             bare_tcp(plan, stage, &bed, &cores, &mut results)?;
-            for kind in in_turn(plan, stage, round) {
+            for kind in server_order(plan, stage, round) {
                 println!("round {round} of {}: {kind}", plan.rounds);
-                serve(plan, stage, &bed, &cores, threads.as_ref(), kind, &mut results)?;
+                measure_server(plan, stage, &bed, &cores, threads.as_ref(), kind, &mut results)?;
             }
         }
     }
@@ -95,8 +95,8 @@ pub fn run(plan: &Plan) -> Result<(Results, Vec<String>)> {
 
 /// Returns the servers in the order of this round. Fast path groups rotate the order, because the machine's
 /// speed may drift.
-fn in_turn(plan: &Plan, stage: &Stage, round: usize) -> Vec<Kind> {
-    let mut kinds = measured(plan, stage);
+fn server_order(plan: &Plan, stage: &CaseGroup, round: usize) -> Vec<ServerKind> {
+    let mut kinds = servers_to_measure(plan, stage);
     if !stage.fast.is_empty() {
         let first = round % kinds.len().max(1);
         kinds.rotate_left(first);
@@ -106,19 +106,22 @@ fn in_turn(plan: &Plan, stage: &Stage, round: usize) -> Vec<Kind> {
 
 /// Returns the servers to measure in a group. For rate limits and tunnel switching, Holdfast is compared only
 /// with itself without the feature.
-fn measured(plan: &Plan, stage: &Stage) -> Vec<Kind> {
-    let compared = stage.cells.iter().any(|cell| matches!(cell, Cell::Udp { .. }));
-    let ours = plan.servers.contains(&Kind::Holdfast);
+fn servers_to_measure(plan: &Plan, stage: &CaseGroup) -> Vec<ServerKind> {
+    let compared = stage
+        .cells
+        .iter()
+        .any(|cell| matches!(cell, BenchCase::Udp { .. }));
+    let ours = plan.servers.contains(&ServerKind::Holdfast);
     if !stage.fast.is_empty() {
-        let is_wanted = |kind: &Kind| match kind {
-            Kind::L2tpns => plan.servers.contains(kind),
+        let is_wanted = |kind: &ServerKind| match kind {
+            ServerKind::L2tpns => plan.servers.contains(kind),
             _ => ours,
         };
         return stage.fast.iter().copied().filter(is_wanted).collect();
     }
     if stage.forwards {
         return if ours {
-            vec![Kind::Holdfast, Kind::Forwarding]
+            vec![ServerKind::Holdfast, ServerKind::Forwarding]
         } else {
             Vec::new()
         };
@@ -126,21 +129,27 @@ fn measured(plan: &Plan, stage: &Stage) -> Vec<Kind> {
     match (stage.rate, ours) {
         (None, _) => plan.servers.clone(),
         (Some(_), false) => Vec::new(),
-        (Some(_), true) if compared => vec![Kind::Holdfast, Kind::Rated],
-        (Some(_), true) => vec![Kind::Rated],
+        (Some(_), true) if compared => vec![ServerKind::Holdfast, ServerKind::Rated],
+        (Some(_), true) => vec![ServerKind::Rated],
     }
 }
 
 /// Measures the limit of the generator, the veths and the counters, with kernel routing instead of a server.
-fn ceilings(plan: &Plan, stage: &Stage, bed: &Bed, cores: &Cores, results: &mut Results) -> Result<()> {
+fn ceilings(
+    plan: &Plan,
+    stage: &CaseGroup,
+    bed: &BenchTopology,
+    cores: &Cores,
+    results: &mut Results,
+) -> Result<()> {
     let mut done = Vec::new();
     let lacs = bed
         .lac
         .enter(|| super::steering::LacSockets::bind(super::topology::lac_address(0).into()))?;
     let lacs = [lacs.map_err(|source| Error::io("a LAC's sockets", source))?];
-    bed.set_far_offload(false)?;
+    bed.set_peer_gro(false)?;
     for cell in &stage.cells {
-        let Cell::Udp {
+        let BenchCase::Udp {
             direction,
             sending,
             size: Size::Octets(octets),
@@ -149,7 +158,7 @@ fn ceilings(plan: &Plan, stage: &Stage, bed: &Bed, cores: &Cores, results: &mut 
         else {
             continue;
         };
-        let shape = Shape {
+        let shape = LoadProfile {
             direction,
             sending,
             size: Size::Octets(octets),
@@ -159,40 +168,51 @@ fn ceilings(plan: &Plan, stage: &Stage, bed: &Bed, cores: &Cores, results: &mut 
             continue;
         }
         done.push(shape);
-        let path = load_builder::bare_path(bed, &lacs, shape, &cores.others)?;
+        let path = load_builder::through_kernel(bed, &lacs, shape, &cores.others)?;
         expect_exact(&path)?;
         let found = path.search(plan.times)?;
         let name = format!("ceiling-{direction}-{sending}-{octets}");
         record(
             results,
             &stage.prefixed(&name),
-            Kind::Bare,
-            vec![reading(RATE, found.rate)],
+            ServerKind::Bare,
+            vec![reading(PACKET_RATE, found.rate)],
         );
     }
     Ok(())
 }
 
 /// Measures TCP with the bare forwarder instead of a server.
-fn bare_tcp(plan: &Plan, stage: &Stage, bed: &Bed, cores: &Cores, results: &mut Results) -> Result<()> {
+fn bare_tcp(
+    plan: &Plan,
+    stage: &CaseGroup,
+    bed: &BenchTopology,
+    cores: &Cores,
+    results: &mut Results,
+) -> Result<()> {
     for cell in &stage.cells {
-        let Cell::Tcp { direction, flows } = *cell else {
+        let BenchCase::Tcp { direction, flows } = *cell else {
             continue;
         };
-        let transfer = tcp::bare(bed, cores, direction, flows, plan.tcp_seconds)?;
-        record(results, &stage.name_of(cell), Kind::Bare, tcp_reading(transfer));
+        let transfer = tcp::through_bare_forwarder(bed, cores, direction, flows, plan.tcp_seconds)?;
+        record(
+            results,
+            &stage.name_of(cell),
+            ServerKind::Bare,
+            tcp_reading(transfer),
+        );
     }
     Ok(())
 }
 
 /// Checks the counter: at a low rate, it must count exactly the packets that were sent.
-fn expect_exact(path: &udp::Path<'_>) -> Result<()> {
+fn expect_exact(path: &udp::LoadPath<'_>) -> Result<()> {
     let mut found = String::new();
     for _ in 0..ATTEMPTS {
         let before = path.arrivals.read()?;
         let (sent, _) = path.step(1000.0, Duration::from_millis(100))?;
         let counted = path.arrivals.read()?.since(before).payload();
-        if (sent.payload..=sent.payload + STRAYS).contains(&counted) {
+        if (sent.payload..=sent.payload + STRAY_BYTES).contains(&counted) {
             return Ok(());
         }
         found = format!("sent {} octets at leisure, counted {counted}", sent.payload);
@@ -201,19 +221,19 @@ fn expect_exact(path: &udp::Path<'_>) -> Result<()> {
 }
 
 /// Runs all cases of a group once on one server.
-fn serve(
+fn measure_server(
     plan: &Plan,
-    stage: &Stage,
-    bed: &Bed,
+    stage: &CaseGroup,
+    bed: &BenchTopology,
     cores: &Cores,
-    threads: Option<&Threads>,
-    kind: Kind,
+    threads: Option<&NapiThreads>,
+    kind: ServerKind,
     results: &mut Results,
 ) -> Result<()> {
-    if let (Kind::Kernel, Some(threads)) = (kind, threads) {
+    if let (ServerKind::Kernel, Some(threads)) = (kind, threads) {
         for cell in &stage.cells {
-            if let Cell::Wheel(wheel) = cell {
-                let readings = fast_path::plain(plan, bed, threads, wheel)?;
+            if let BenchCase::Wheel(wheel) = cell {
+                let readings = fast_path::measure_kernel_routing(plan, bed, threads, wheel)?;
                 record(results, &stage.name_of(cell), kind, readings);
             }
         }
@@ -228,13 +248,13 @@ fn serve(
         return Ok(());
     }
     let started = Instant::now();
-    let next = (kind == Kind::Forwarding).then(|| next_lns::start(bed, &plan.program));
+    let next = (kind == ServerKind::Forwarding).then(|| next_lns::start(bed, &plan.program));
     let next = next.transpose()?;
     // XDP can redirect to a veth only if its peer has GRO on.
-    bed.set_far_offload(!stage.fast.is_empty())?;
+    bed.set_peer_gro(!stage.fast.is_empty())?;
     let server = Server::start(kind, bed, cores, settings(stage, kind), &plan.program)?;
-    let sessions = if kind == Kind::L2tpns {
-        stage.sessions.min(L2TPNS_CROWD)
+    let sessions = if kind == ServerKind::L2tpns {
+        stage.sessions.min(L2TPNS_MAX_SESSIONS)
     } else {
         stage.sessions
     };
@@ -245,7 +265,7 @@ fn serve(
         ipv6: stage.has_ipv6(),
         is_v3: kind.is_v3(),
     };
-    let mut stand = Stand {
+    let mut stand = ServerFixture {
         bed,
         cores,
         plan,
@@ -258,15 +278,17 @@ fn serve(
         memory: None,
         rate: stage.rate,
     };
-    let few = stage.cells.contains(&Cell::Memory).then_some(sessions / 10);
+    let few = stage.cells.contains(&BenchCase::Memory).then_some(sessions / 10);
     let prepared = stand.prepare(sessions, few);
-    prepared.map_err(|error| stand.blame(error))?;
+    prepared.map_err(|error| stand.with_server_log(error))?;
     println!(
         "  {sessions} sessions up in {:.1} s",
         started.elapsed().as_secs_f32()
     );
     for cell in &stage.cells {
-        let readings = stand.measure(cell).map_err(|error| stand.blame(error))?;
+        let readings = stand
+            .measure(cell)
+            .map_err(|error| stand.with_server_log(error))?;
         record(results, &stage.name_of(cell), kind, readings);
     }
     let lost = stand.sessions.lost()?;
@@ -277,11 +299,11 @@ fn serve(
 }
 
 /// Returns Holdfast's settings for a group.
-fn settings(stage: &Stage, kind: Kind) -> Settings {
+fn settings(stage: &CaseGroup, kind: ServerKind) -> Settings {
     let sections = match (stage.rate, kind) {
-        (Some(rate), Kind::Rated) => policy(rate),
-        (_, Kind::Forwarding) => next_lns::sections(),
-        (_, Kind::Ruled) => rules(UNREACHED, RULES),
+        (Some(rate), ServerKind::Rated) => policy(rate),
+        (_, ServerKind::Forwarding) => next_lns::sections(),
+        (_, ServerKind::Ruled) => rules(UNREACHABLE_RATE, RULES),
         _ => String::new(),
     };
     let pool = if stage.has_ipv6() { LINK_PREFIXES } else { "" };
@@ -299,14 +321,14 @@ fn settings(stage: &Stage, kind: Kind) -> Settings {
 }
 
 /// Prints readings and adds them to `results`.
-fn record(results: &mut Results, cell: &str, kind: Kind, readings: Vec<Reading>) {
+fn record(results: &mut Results, cell: &str, kind: ServerKind, readings: Vec<Reading>) {
     for Reading { metric, value, note } in &readings {
         let name = [cell, metric.name].join(" ");
         let note = note.as_ref().map_or(String::new(), |note| format!(" ({note})"));
         println!(
             "  {} {kind}: {} {}{note}",
             name.trim_end(),
-            short(*value),
+            format_si(*value),
             label(metric.unit)
         );
     }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::cores::Cores;
 use super::l2tpns::L2tpns;
-use super::topology::{Bed, POOL, SERVER};
+use super::topology::{BenchTopology, POOL, SERVER};
 
 /// Returns configuration that limits the test user to `rate` Mbit/s. It must directly follow the `[[user]]`
 /// section.
@@ -35,7 +35,7 @@ const SLOW_PATH: &str = "fast_path = []\n";
 /// The server or Holdfast configuration under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
-pub enum Kind {
+pub enum ServerKind {
     Holdfast,
     L2tpns,
     /// Holdfast with rates, where it is compared with itself.
@@ -63,13 +63,13 @@ pub enum Kind {
     Bare,
 }
 
-impl Kind {
+impl ServerKind {
     pub fn is_v3(self) -> bool {
         matches!(self, Self::V3 | Self::FastV3)
     }
 }
 
-impl fmt::Display for Kind {
+impl fmt::Display for ServerKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Holdfast => "holdfast",
@@ -96,17 +96,23 @@ pub enum Server {
 impl Server {
     /// Starts an LNS and waits until it answers LACs. `settings` apply only to Holdfast; l2tpns has one
     /// thread.
-    pub fn start(kind: Kind, bed: &Bed, cores: &Cores, settings: Settings, program: &Path) -> Result<Self> {
+    pub fn start(
+        kind: ServerKind,
+        bed: &BenchTopology,
+        cores: &Cores,
+        settings: Settings,
+        program: &Path,
+    ) -> Result<Self> {
         let list = cores.server_list();
         match kind {
-            Kind::Holdfast
-            | Kind::Rated
-            | Kind::Forwarding
-            | Kind::Fast
-            | Kind::Ruled
-            | Kind::V3
-            | Kind::FastV3 => {
-                let tun_lines = if matches!(kind, Kind::Fast | Kind::Ruled | Kind::FastV3) {
+            ServerKind::Holdfast
+            | ServerKind::Rated
+            | ServerKind::Forwarding
+            | ServerKind::Fast
+            | ServerKind::Ruled
+            | ServerKind::V3
+            | ServerKind::FastV3 => {
+                let tun_lines = if matches!(kind, ServerKind::Fast | ServerKind::Ruled | ServerKind::FastV3) {
                     FAST_PATH
                 } else {
                     SLOW_PATH
@@ -117,8 +123,8 @@ impl Server {
                 };
                 holdfast(bed, &list, settings, program).map(Self::Holdfast)
             }
-            Kind::L2tpns => L2tpns::start(bed, &list).map(Self::L2tpns),
-            Kind::Bare | Kind::Kernel => Err(Error::unmet("a bare forwarder takes no calls")),
+            ServerKind::L2tpns => L2tpns::start(bed, &list).map(Self::L2tpns),
+            ServerKind::Bare | ServerKind::Kernel => Err(Error::unmet("a bare forwarder takes no calls")),
         }
     }
 
@@ -130,7 +136,7 @@ impl Server {
     }
 
     /// Returns the server's last log lines, for error messages.
-    pub fn words(&self) -> String {
+    pub fn log_tail(&self) -> String {
         match self {
             Self::Holdfast(node) => node.daemon.tail(),
             Self::L2tpns(_) => String::new(),
@@ -138,7 +144,7 @@ impl Server {
     }
 }
 
-fn holdfast(bed: &Bed, cores: &str, settings: Settings, program: &Path) -> Result<NodeUnderTest> {
+fn holdfast(bed: &BenchTopology, cores: &str, settings: Settings, program: &Path) -> Result<NodeUnderTest> {
     let settings = Settings {
         tun: "always",
         listen: Some(SocketAddr::from(SERVER)),

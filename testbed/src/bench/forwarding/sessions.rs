@@ -10,18 +10,18 @@ use holdfast_lab::load_generator::{CallIds, Command, Plan, Simulator};
 use holdfast_lab::node_config::USER;
 
 use super::steering::LacSockets;
-use super::topology::{Bed, CORE, SERVER, lac_address};
+use super::topology::{BenchTopology, CORE, SERVER, lac_address};
 
 /// How long the sessions may take to come up.
-const DIAL_LIMIT: Duration = Duration::from_secs(120);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(120);
 /// Maximum dial attempts per session.
 const ATTEMPTS: u32 = 5;
 /// Calls in progress at the same time.
 const CONCURRENCY: u32 = 200;
 /// At most this many ping replies are required to confirm forwarding.
-const ENOUGH: usize = 1000;
+const REQUIRED_PING_REPLIES: usize = 1000;
 /// How long the pings may take to be answered.
-const PING_LIMIT: Duration = Duration::from_secs(10);
+const PING_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The number and type of LACs, tunnels and sessions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,12 +55,12 @@ pub struct Sessions {
 
 impl Sessions {
     /// Starts a simulator in the LAC namespace, without dialling.
-    pub fn prepare(bed: &Bed, layout: Layout) -> Result<Self> {
+    pub fn prepare(bed: &BenchTopology, layout: Layout) -> Result<Self> {
         Self::prepare_as(bed, layout, USER)
     }
 
     /// Like [`Self::prepare`], with a user name in which `%` is replaced by the subscriber's number.
-    pub fn prepare_as(bed: &Bed, layout: Layout, user: &str) -> Result<Self> {
+    pub fn prepare_as(bed: &BenchTopology, layout: Layout, user: &str) -> Result<Self> {
         let bound = bed.lac.enter(|| {
             (0..layout.lacs)
                 .map(|lac| LacSockets::bind(lac_address(lac).into()))
@@ -100,7 +100,7 @@ impl Sessions {
     /// Dials until `sessions` sessions are up, and fetches their IDs and addresses.
     pub fn dial(&mut self, sessions: u32) -> Result<()> {
         self.call(sessions, CONCURRENCY)?;
-        self.learn()
+        self.fetch_subscribers()
     }
 
     /// Dials until `sessions` sessions are up, redialling failed calls.
@@ -119,7 +119,7 @@ impl Sessions {
                 .map_err(Error::unmet)?;
             let settled = self
                 .simulator
-                .wait_until("the end of the set-ups", DIAL_LIMIT, |report| {
+                .wait_until("the end of the set-ups", DIAL_TIMEOUT, |report| {
                     report.sessions_asked == asked && report.sessions_pending == 0
                 });
             report = settled.map_err(Error::unmet)?;
@@ -133,7 +133,7 @@ impl Sessions {
     }
 
     /// Fetches the established sessions from the simulator.
-    fn learn(&mut self) -> Result<()> {
+    fn fetch_subscribers(&mut self) -> Result<()> {
         let lines = self.simulator.sessions().map_err(Error::unmet)?;
         self.subscribers = lines
             .iter()
@@ -156,15 +156,15 @@ impl Sessions {
             fast_interval_us: 0,
         };
         let before = self.simulator.report().map_err(Error::unmet)?.pings_answered;
-        self.simulator.ask(&ping(1000)).map_err(Error::unmet)?;
+        self.simulator.request(&ping(1000)).map_err(Error::unmet)?;
         // Some pings are lost when very many sessions ping at once.
-        let all = self.subscribers.len().min(ENOUGH) as u64;
+        let all = self.subscribers.len().min(REQUIRED_PING_REPLIES) as u64;
         let answered = self
             .simulator
-            .wait_until("answers from the core", PING_LIMIT, |report| {
+            .wait_until("answers from the core", PING_TIMEOUT, |report| {
                 report.pings_answered >= before + all
             });
-        self.simulator.ask(&ping(0)).map_err(Error::unmet)?;
+        self.simulator.request(&ping(0)).map_err(Error::unmet)?;
         answered.map(drop).map_err(Error::unmet)
     }
 
@@ -175,7 +175,7 @@ impl Sessions {
     }
 
     /// The first `count` subscribers whose call goes through one of the first `lacs` LACs.
-    pub fn some(&self, lacs: u16, count: usize) -> Vec<Subscriber> {
+    pub fn first_subscribers(&self, lacs: u16, count: usize) -> Vec<Subscriber> {
         let subscribers = self.subscribers.iter();
         let of_lacs = subscribers.filter(|subscriber| subscriber.ids.lac < lacs);
         of_lacs.take(count).copied().collect()

@@ -7,32 +7,39 @@ use holdfast_lab::error::expect_that;
 use holdfast_lab::load_generator::{Command, Report, Simulator};
 use holdfast_lab::node_config::{Settings, USER};
 
-use super::cases::Cell;
+use super::cases::BenchCase;
 use super::cores::Cores;
 use super::cpu;
-use super::fixture::{CALLS, lower, reading};
+use super::fixture::{SETUP_RATE, lower_is_better, reading};
 use super::results::Reading;
 use super::run::Plan;
-use super::server::{Kind, Server};
+use super::server::{Server, ServerKind};
 use super::sessions::{Layout, Sessions};
-use super::topology::{Bed, FIRST_SUBSCRIBER, LACS};
+use super::topology::{BenchTopology, FIRST_SUBSCRIBER, LACS};
 use crate::bench::radius::Radius;
 
 /// Sessions set up per measurement.
 const SESSIONS: u32 = 10_000;
 /// Calls in progress at the same time.
 const CONCURRENCY: u32 = 400;
-const PATIENCE: Duration = Duration::from_secs(60);
-const POLL: Duration = Duration::from_millis(2);
+const SETUP_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Measures a setup rate case. Returns `None` for any other case.
-pub fn setup(plan: &Plan, bed: &Bed, cores: &Cores, kind: Kind, cell: &Cell) -> Result<Option<Vec<Reading>>> {
-    let Cell::Setup { tunnels, radius } = *cell else {
+pub fn setup(
+    plan: &Plan,
+    bed: &BenchTopology,
+    cores: &Cores,
+    kind: ServerKind,
+    cell: &BenchCase,
+) -> Result<Option<Vec<Reading>>> {
+    let BenchCase::Setup { tunnels, radius } = *cell else {
         return Ok(None);
     };
     let user = if radius { "line%@isp.example" } else { USER };
     // l2tpns starts the same RADIUS server itself.
-    let radius = (radius && kind == Kind::Holdfast).then(|| Radius::start_in(&bed.server, FIRST_SUBSCRIBER));
+    let radius =
+        (radius && kind == ServerKind::Holdfast).then(|| Radius::start_in(&bed.server, FIRST_SUBSCRIBER));
     let radius = radius.transpose()?;
     let sections = radius.as_ref().map(Radius::section).unwrap_or_default();
     let settings = Settings {
@@ -58,7 +65,8 @@ pub fn setup(plan: &Plan, bed: &Bed, cores: &Cores, kind: Kind, cell: &Cell) -> 
     Ok(Some(readings))
 }
 
-/// Measures from the first ICRQ to the last accounting Start, or without RADIUS to the last open session. `open` sessions exist already.
+/// Measures from the first ICRQ to the last accounting Start, or without RADIUS to the last open session.
+/// `open` sessions exist already.
 fn measure(
     simulator: &mut Simulator,
     open: u32,
@@ -67,7 +75,7 @@ fn measure(
     cores: &Cores,
 ) -> Result<Vec<Reading>> {
     let wait_for_starts = |count: u32| {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + SETUP_TIMEOUT;
         while let Some(starts) = radius
             .map(Radius::starts)
             .filter(|starts| *starts < count as usize)
@@ -75,13 +83,18 @@ fn measure(
             expect_that(Instant::now() < deadline, || {
                 format!("{starts} of {count} accounting Starts have arrived")
             })?;
-            std::thread::sleep(POLL);
+            std::thread::sleep(POLL_INTERVAL);
         }
         Ok::<_, Error>(Instant::now())
     };
     wait_for_starts(open)?;
-    simulator.ask(&Command::ResetMeasurements).map_err(Error::unmet)?;
-    let (ran, others) = (cpu::ran(server.pid())?, cpu::Cores::now(&cores.others)?);
+    simulator
+        .request(&Command::ResetMeasurements)
+        .map_err(Error::unmet)?;
+    let (ran, others) = (
+        cpu::process_cpu_time(server.pid())?,
+        cpu::CoreTicks::now(&cores.others)?,
+    );
     let begun = Instant::now();
     simulator
         .dial(SESSIONS, Some(CONCURRENCY))
@@ -89,11 +102,14 @@ fn measure(
     let accounted = wait_for_starts(open + SESSIONS)?;
     let all_open = |report: &Report| report.sessions_open == u64::from(open + SESSIONS);
     let report = simulator
-        .wait_until("the end of the setup", PATIENCE, all_open)
+        .wait_until("the end of the setup", SETUP_TIMEOUT, all_open)
         .map_err(Error::unmet)?;
-    let ran = cpu::ran(server.pid())?.saturating_sub(ran);
-    let others = cpu::Cores::now(&cores.others)?.busy_since(others);
-    let silent = simulator.check(PATIENCE).map_err(Error::unmet)?.sessions_silent();
+    let ran = cpu::process_cpu_time(server.pid())?.saturating_sub(ran);
+    let others = cpu::CoreTicks::now(&cores.others)?.busy_since(others);
+    let silent = simulator
+        .check(SETUP_TIMEOUT)
+        .map_err(Error::unmet)?
+        .sessions_silent();
     expect_that(silent == 0, || format!("{silent} sessions do not answer"))?;
 
     let note = match (server, radius) {
@@ -108,12 +124,12 @@ fn measure(
     Ok(vec![
         Reading {
             note: Some(note.into()),
-            ..reading(CALLS, rate)
+            ..reading(SETUP_RATE, rate)
         },
         reading(
-            lower("cpu", "µs/session"),
+            lower_is_better("cpu", "µs/session"),
             ran.as_micros() as f64 / f64::from(SESSIONS),
         ),
-        reading(lower("other-cores", "% busy"), others),
+        reading(lower_is_better("other-cores", "% busy"), others),
     ])
 }

@@ -21,14 +21,14 @@ use serde::Serialize;
 use tun_rs::DeviceBuilder;
 
 use self::line::Line;
-use self::voice_flows::Calls;
+use self::voice_flows::VoiceFlows;
 use super::cases::Direction;
 use super::cores::{self, Cores};
 use super::packet::data_header;
-use super::server::{self, Kind, Server};
+use super::server::{self, Server, ServerKind};
 use super::sessions::{Layout, Sessions};
 use super::tcp;
-use super::topology::{Bed, PROBED};
+use super::topology::{BenchTopology, PROBE_TARGET};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
@@ -152,7 +152,7 @@ fn cases() -> Vec<Case> {
 
 /// Measures cases with the same shaper and rate on one session.
 fn measure_all(program: &Path, cores: &Cores, cases: &[Case]) -> Result<Vec<Row>> {
-    let (Case { shaper, rate, .. }, bed, folder) = (cases[0], Bed::build(1)?, tempfile::tempdir()?);
+    let (Case { shaper, rate, .. }, bed, folder) = (cases[0], BenchTopology::build(1)?, tempfile::tempdir()?);
     // A veth hands only single frames to an XDP program, and takes frames from one only with GRO.
     for namespace in [&bed.lac, &bed.core] {
         namespace.offload("eth0", "tx off tso off gso off gro on")?;
@@ -172,9 +172,9 @@ fn measure_all(program: &Path, cores: &Cores, cases: &[Case]) -> Result<Vec<Row>
         ..Settings::default()
     };
     let kind = if matches!(shaper, Shaper::Fast | Shaper::Police | Shaper::Aggregate) {
-        Kind::Fast
+        ServerKind::Fast
     } else {
-        Kind::Holdfast
+        ServerKind::Holdfast
     };
     let server = Server::start(kind, &bed, cores, settings, program)?;
     let layout = Layout {
@@ -192,13 +192,13 @@ fn measure_all(program: &Path, cores: &Cores, cases: &[Case]) -> Result<Vec<Row>
         .transpose()?;
     let rows = measure_on_line(&bed, &sessions, cases)?;
     // Fails if the fast path is configured but not running.
-    if kind == Kind::Fast {
-        super::fast_path::by_kernel(&server)?;
+    if kind == ServerKind::Fast {
+        super::fast_path::fast_path_packets(&server)?;
     }
     Ok(rows)
 }
 
-fn measure_on_line(bed: &Bed, sessions: &Sessions, cases: &[Case]) -> Result<Vec<Row>> {
+fn measure_on_line(bed: &BenchTopology, sessions: &Sessions, cases: &[Case]) -> Result<Vec<Row>> {
     let (subscriber, lac) = (sessions.subscribers[0], &sessions.sockets[0]);
     let device = bed
         .lac
@@ -210,7 +210,7 @@ fn measure_on_line(bed: &Bed, sessions: &Sessions, cases: &[Case]) -> Result<Vec
         .ip(&format!("addr add {}/32 dev {DEVICE}", subscriber.address))?;
     bed.lac.ip(&format!("link set {DEVICE} txqueuelen 5000 up"))?;
     bed.lac.ip(&format!(
-        "route add {PROBED} dev {DEVICE} src {}",
+        "route add {PROBE_TARGET} dev {DEVICE} src {}",
         subscriber.address
     ))?;
     let one = |case: &Case| {
@@ -220,7 +220,7 @@ fn measure_on_line(bed: &Bed, sessions: &Sessions, cases: &[Case]) -> Result<Vec
             header: data_header(&subscriber.ids),
             sync: case.has_dslam.then(|| u64::from(case.rate) * 1_025_000),
         };
-        let (stop, calls) = (AtomicBool::new(false), Calls::open(bed, subscriber.address)?);
+        let (stop, calls) = (AtomicBool::new(false), VoiceFlows::open(bed, subscriber.address)?);
         thread::scope(|scope| {
             let line = scope.spawn(|| line.run(&stop));
             let row = measure(bed, &calls, case);
@@ -232,7 +232,7 @@ fn measure_on_line(bed: &Bed, sessions: &Sessions, cases: &[Case]) -> Result<Vec
     cases.iter().map(one).collect()
 }
 
-fn measure(bed: &Bed, calls: &Calls, case: &Case) -> Result<Row> {
+fn measure(bed: &BenchTopology, calls: &VoiceFlows, case: &Case) -> Result<Row> {
     // Otherwise TCP would start with what it learned in the previous case.
     for namespace in [&bed.lac, &bed.core] {
         namespace.sysctl("ipv4/tcp_no_metrics_save", 1)?;
@@ -251,7 +251,7 @@ fn measure(bed: &Bed, calls: &Calls, case: &Case) -> Result<Row> {
         ..
     } = case;
     let arguments = format!(
-        "-n 19 timeout 60 iperf3 -J -c {PROBED} -O {warm_up} -t {seconds} -P {flows} -C {congestion_control}"
+        "-n 19 timeout 60 iperf3 -J -c {PROBE_TARGET} -O {warm_up} -t {seconds} -P {flows} -C {congestion_control}"
     );
     client
         .args(arguments.split(' '))

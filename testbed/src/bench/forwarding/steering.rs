@@ -19,8 +19,8 @@ pub const PROBE_TOS: u8 = 0x20;
 const BUFFER: usize = 16 << 20;
 
 /// How long to wait for a LAC's previous sockets to close.
-const FREE_PATIENCE: Duration = Duration::from_secs(5);
-const FREE_RETRY: Duration = Duration::from_millis(20);
+const PORT_FREE_TIMEOUT: Duration = Duration::from_secs(5);
+const PORT_FREE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Socket indexes in the SO_REUSEPORT group.
 const SIMULATOR: u32 = 0;
@@ -135,11 +135,11 @@ impl LacSockets {
 /// Waits until no socket is bound to `address`. New sockets would join the old group, and their indexes would
 /// change as the old sockets close.
 fn wait_until_free(address: SocketAddr) -> io::Result<()> {
-    let deadline = Instant::now() + FREE_PATIENCE;
+    let deadline = Instant::now() + PORT_FREE_TIMEOUT;
     loop {
         match UdpSocket::bind(address) {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse && Instant::now() < deadline => {
-                std::thread::sleep(FREE_RETRY);
+                std::thread::sleep(PORT_FREE_POLL_INTERVAL);
             }
             outcome => return outcome.map(drop),
         }
@@ -166,7 +166,7 @@ mod tests {
     use super::*;
 
     /// Sends a datagram to a new group and returns the index of the socket that received it.
-    fn place(datagram: &[u8]) -> usize {
+    fn receiving_socket(datagram: &[u8]) -> usize {
         let free = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let sockets = LacSockets::bind(free).unwrap();
         sockets.receive_load().unwrap();
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn each_kind_of_message_finds_its_socket() {
+    fn each_message_kind_is_steered_to_its_socket() {
         let ends = ("10.0.0.1:1".parse().unwrap(), "10.0.0.2:2".parse().unwrap());
         let load = udp(ends.0, ends.1, 0, 64, &[]);
         let probe = udp(ends.0, ends.1, PROBE_TOS, 64, &[]);
@@ -200,19 +200,23 @@ mod tests {
         let (bare, full) = ([0x00, 0x21], [0xff, 0x03, 0x00, 0x21]);
         for header in [&short[..], &long] {
             for ppp in [&bare[..], &full] {
-                assert_eq!(place(&framed(header, ppp, &load)), 1);
-                assert_eq!(place(&framed(header, ppp, &tcp)), 1);
-                assert_eq!(place(&framed(header, ppp, &probe)), 2);
-                assert_eq!(place(&framed(header, ppp, &ping)), 0);
+                assert_eq!(receiving_socket(&framed(header, ppp, &load)), 1);
+                assert_eq!(receiving_socket(&framed(header, ppp, &tcp)), 1);
+                assert_eq!(receiving_socket(&framed(header, ppp, &probe)), 2);
+                assert_eq!(receiving_socket(&framed(header, ppp, &ping)), 0);
             }
             let echo = [0xff, 0x03, 0xc0, 0x21, 9, 1, 0, 8, 0, 0, 0, 0];
-            assert_eq!(place(&framed(header, &echo, &[])), 0);
+            assert_eq!(receiving_socket(&framed(header, &echo, &[])), 0);
         }
-        assert_eq!(place(&[0xc8, 2, 0, 12, 0, 1, 0, 0, 0, 0, 0, 1]), 0, "control");
+        assert_eq!(
+            receiving_socket(&[0xc8, 2, 0, 12, 0, 1, 0, 0, 0, 0, 0, 1]),
+            0,
+            "control"
+        );
     }
 
     #[test]
-    fn the_load_is_dropped_unless_someone_wants_it() {
+    fn load_is_dropped_until_reception_is_enabled() {
         let free = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let sockets = LacSockets::bind(free).unwrap();
         let ends = ("10.0.0.1:1".parse().unwrap(), "10.0.0.2:2".parse().unwrap());

@@ -25,7 +25,7 @@ pub fn render(rows: &[Row]) -> String {
     for row in rows {
         let _ = write!(text, "{:<width$}", row.cell);
         for values in &row.servers {
-            let _ = write!(text, "  {} {:>7}", values.server, short(values.range.median));
+            let _ = write!(text, "  {} {:>7}", values.server, format_si(values.range.median));
         }
         let _ = write!(text, " {}", label(&row.unit));
         if let Some(Range {
@@ -64,7 +64,7 @@ pub fn render_comparisons(comparisons: &[Comparison]) -> String {
 }
 
 /// Formats a number with about three significant digits and an SI prefix.
-pub fn short(value: f64) -> String {
+pub fn format_si(value: f64) -> String {
     let (scaled, prefix) = match value {
         value if value >= 1e9 => (value / 1e9, "G"),
         value if value >= 1e6 => (value / 1e6, "M"),
@@ -82,11 +82,11 @@ pub fn short(value: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::super::results::{Better, Metric, Reading, Results};
-    use super::super::server::Kind;
+    use super::super::server::ServerKind;
     use super::*;
 
     #[test]
-    fn numbers_are_short() {
+    fn numbers_are_formatted_with_si_prefixes() {
         let cases = [
             (0.0, "0.00"),
             (12.34, "12.3"),
@@ -96,7 +96,7 @@ mod tests {
             (9.87e9, "9.87G"),
         ];
         for (value, expected) in cases {
-            assert_eq!(short(value), expected);
+            assert_eq!(format_si(value), expected);
         }
     }
 
@@ -108,8 +108,8 @@ mod tests {
             unit: "packets/s",
             better: Better::Higher,
         };
-        for (server, value) in [(Kind::Holdfast, 860_000.0), (Kind::L2tpns, 430_000.0)] {
-            let note = (server == Kind::Holdfast).then(|| "generator at its end".to_owned());
+        for (server, value) in [(ServerKind::Holdfast, 860_000.0), (ServerKind::L2tpns, 430_000.0)] {
+            let note = (server == ServerKind::Holdfast).then(|| "generator at its end".to_owned());
             results.add("udp-up", server, vec![Reading { metric, value, note }]);
         }
         assert_eq!(

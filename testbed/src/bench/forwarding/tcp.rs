@@ -17,8 +17,8 @@ use super::cpu;
 use super::packet::data_header;
 use super::sessions::{Sessions, Subscriber};
 use super::steering::LacSockets;
-use super::topology::{Bed, CORE, FIRST_SUBSCRIBER, POOL, SERVER, lac_address};
-use super::tun_forwarder::{Ends, Pump};
+use super::topology::{BenchTopology, CORE, FIRST_SUBSCRIBER, POOL, SERVER, lac_address};
+use super::tun_forwarder::{TunForwarder, TunnelEndpoint};
 
 /// Names of the TUN devices of the subscriber and of the bare forwarder.
 const DEVICE: &str = "sub0";
@@ -27,7 +27,7 @@ const PORT: &str = "5201";
 /// Initial seconds that are excluded from the result.
 const WARM_UP: u64 = 1;
 /// Extra time that a transfer may take before iperf3 is killed.
-const PATIENCE: u64 = 20;
+const TIMEOUT_MARGIN_SECONDS: u64 = 20;
 /// How long the iperf3 server may take to listen.
 const LISTEN: Duration = Duration::from_millis(300);
 
@@ -44,18 +44,23 @@ pub struct Transfer {
 /// A subscriber whose traffic comes from the kernel's TCP stack.
 #[derive(Debug)]
 pub struct Endpoint<'a> {
-    bed: &'a Bed,
+    bed: &'a BenchTopology,
     cores: &'a Cores,
     address: Ipv4Addr,
-    pump: Pump,
+    pump: TunForwarder,
 }
 
 impl<'a> Endpoint<'a> {
     /// Connects the subscriber's session to a TUN device.
-    pub fn start(bed: &'a Bed, cores: &'a Cores, lac: &LacSockets, subscriber: &Subscriber) -> Result<Self> {
+    pub fn start(
+        bed: &'a BenchTopology,
+        cores: &'a Cores,
+        lac: &LacSockets,
+        subscriber: &Subscriber,
+    ) -> Result<Self> {
         let io = |source| Error::io("a LAC's socket", source);
         lac.receive_load().map_err(io)?;
-        let ends = Ends {
+        let ends = TunnelEndpoint {
             socket: lac.load.try_clone().map_err(io)?,
             peer: SERVER,
             header: data_header(&subscriber.ids),
@@ -63,7 +68,7 @@ impl<'a> Endpoint<'a> {
         let count = cores.others.len();
         // Use the last of the non-server cores, because the first is the busiest.
         let places = [cores.others[count - 1], cores.others[count.saturating_sub(2)]];
-        let pump = Pump::start(&bed.lac, DEVICE, ends, places)?;
+        let pump = TunForwarder::start(&bed.lac, DEVICE, ends, places)?;
         bed.lac
             .ip(&format!("addr add {}/32 dev {DEVICE}", subscriber.address))?;
         bed.lac.ip(&format!("link set {DEVICE} up"))?;
@@ -71,7 +76,7 @@ impl<'a> Endpoint<'a> {
             "route replace {CORE}/32 dev {DEVICE} src {}",
             subscriber.address
         ))?;
-        bed.set_far_offload(true)?;
+        bed.set_peer_gro(true)?;
         bed.set_sender_segmentation(true)?;
         Ok(Self {
             bed,
@@ -89,7 +94,10 @@ impl<'a> Endpoint<'a> {
         // iperf3 would wait forever if the server stopped forwarding.
         let mut client = self.bed.lac.command("timeout");
         client
-            .args([&(seconds + WARM_UP + PATIENCE).to_string(), "iperf3"])
+            .args([
+                &(seconds + WARM_UP + TIMEOUT_MARGIN_SECONDS).to_string(),
+                "iperf3",
+            ])
             .args(["--client", &CORE.to_string(), "--port", PORT])
             .args(["--bind", &self.address.to_string(), "--json"])
             .args(["--time", &seconds.to_string(), "--omit", &WARM_UP.to_string()])
@@ -98,12 +106,12 @@ impl<'a> Endpoint<'a> {
             client.arg("--reverse");
         }
         let before = (
-            cpu::Cores::now(&self.cores.server)?,
-            cpu::Cores::now(&self.cores.others)?,
+            cpu::CoreTicks::now(&self.cores.server)?,
+            cpu::CoreTicks::now(&self.cores.others)?,
         );
         let text = run(&mut client)?;
-        let server_busy = cpu::Cores::now(&self.cores.server)?.busy_since(before.0);
-        let others_busy = cpu::Cores::now(&self.cores.others)?.busy_since(before.1);
+        let server_busy = cpu::CoreTicks::now(&self.cores.server)?.busy_since(before.0);
+        let others_busy = cpu::CoreTicks::now(&self.cores.others)?.busy_since(before.1);
         self.pump.check()?;
         let report = Report::parse(&text)?;
         Ok(Transfer {
@@ -118,7 +126,7 @@ impl<'a> Endpoint<'a> {
         drop(self.pump);
         lac.drop_load()
             .map_err(|source| Error::io("a LAC's socket", source))?;
-        self.bed.set_far_offload(false)
+        self.bed.set_peer_gro(false)
     }
 }
 
@@ -148,8 +156,8 @@ impl Report {
 }
 
 /// Measures one transfer through the running server.
-pub fn through(
-    bed: &Bed,
+pub fn through_server(
+    bed: &BenchTopology,
     cores: &Cores,
     sessions: &Sessions,
     direction: Direction,
@@ -169,7 +177,13 @@ pub fn through(
 
 /// Measures one transfer with the bare forwarder instead of a server. Both its threads run on the server's
 /// first core.
-pub fn bare(bed: &Bed, cores: &Cores, direction: Direction, flows: u32, seconds: u64) -> Result<Transfer> {
+pub fn through_bare_forwarder(
+    bed: &BenchTopology,
+    cores: &Cores,
+    direction: Direction,
+    flows: u32,
+    seconds: u64,
+) -> Result<Transfer> {
     let io = |source| Error::io("the bare forwarder", source);
     let ids = CallIds {
         is_v3: false,
@@ -192,12 +206,12 @@ pub fn bare(bed: &Bed, cores: &Cores, direction: Direction, flows: u32, seconds:
         .enter(|| LacSockets::bind(SERVER.into()))?
         .map_err(io)?;
     server.receive_load().map_err(io)?;
-    let ends = Ends {
+    let ends = TunnelEndpoint {
         socket: server.load.try_clone().map_err(io)?,
         peer: lac_address(0),
         header: data_header(&ids),
     };
-    let _forwarder = Pump::start(&bed.server, BARE_DEVICE, ends, [cores.server[0]; 2])?;
+    let _forwarder = TunForwarder::start(&bed.server, BARE_DEVICE, ends, [cores.server[0]; 2])?;
     bed.server.ip(&format!("link set {BARE_DEVICE} up"))?;
     bed.server
         .ip(&format!("route replace {POOL} dev {BARE_DEVICE}"))?;
@@ -212,7 +226,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_arrived_is_read_from_iperf3s_report() {
+    fn received_rate_is_parsed_from_iperf3_report() {
         let text = r#"{"start": {}, "end": {"sum_sent": {"bits_per_second": 9}, "sum_received": {"bits_per_second": 8.5e9}}}"#;
         let report: Report = serde_json::from_str(text).unwrap();
         assert_eq!(report.end.sum_received.bits_per_second, 8.5e9);

@@ -14,7 +14,7 @@ use std::path::PathBuf;
 
 use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
-use holdfast_lab::cleanup::ChangedSetting;
+use holdfast_lab::cleanup::SysctlGuard;
 use holdfast_lab::namespace::Namespace;
 use holdfast_lab::topology::Veth;
 
@@ -32,7 +32,7 @@ pub const CORE: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 2);
 pub const SINK: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(198, 51, 100, 1), 4000);
 /// The core host's address for latency probes. [`CORE`] is unsuitable: it is in a directly connected subnet,
 /// which the server protects, so packets to it do not take the fast path.
-pub const PROBED: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 2);
+pub const PROBE_TARGET: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 2);
 /// IPv6 addresses of the core host, the load's destination and the server.
 pub const CORE6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0xc0, 0, 0, 0, 0, 2);
 pub const SINK6: Ipv6Addr = Ipv6Addr::new(0x3fff, 1, 0, 0, 0, 0, 0, 1);
@@ -45,18 +45,18 @@ pub const POOL: &str = "100.64.0.0/10";
 /// Large enough for a full-size packet plus the L2TP headers, without outer fragmentation.
 const ACCESS_MTU: u16 = 1600;
 /// Transmit queue length of each interface, in packets.
-const QUEUE: u16 = 1000;
+const TX_QUEUE_LEN: u16 = 1000;
 /// Default and maximum socket buffer size, in bytes.
 const SOCKET_BUFFER: u32 = 16 << 20;
 const BUFFER_SETTINGS: [&str; 4] = ["rmem_max", "rmem_default", "wmem_max", "wmem_default"];
 
 /// Physical NICs have GRO on by default, so the server's two interfaces have it too, for both Holdfast and
 /// l2tpns.
-const NEAR: &str = "gro on rx-udp-gro-forwarding on";
+const SERVER_OFFLOADS: &str = "gro on rx-udp-gro-forwarding on";
 
 /// The LAC, server and core namespaces of a benchmark.
 #[derive(Debug)]
-pub struct Bed {
+pub struct BenchTopology {
     pub lac: Namespace,
     pub server: Namespace,
     pub core: Namespace,
@@ -64,13 +64,14 @@ pub struct Bed {
     pub at_lac: Counter,
     pub at_core: Counter,
     /// Restores the socket buffer sysctls on drop.
-    _buffers: Vec<ChangedSetting>,
+    _buffers: Vec<SysctlGuard>,
 }
 
-impl Bed {
+impl BenchTopology {
     /// Creates the namespaces, with `queues` receive and transmit queues per interface. Starts no process.
     pub fn build(queues: u8) -> Result<Self> {
-        let both = format!("mtu {ACCESS_MTU} txqueuelen {QUEUE} numrxqueues {queues} numtxqueues {queues}");
+        let both =
+            format!("mtu {ACCESS_MTU} txqueuelen {TX_QUEUE_LEN} numrxqueues {queues} numtxqueues {queues}");
         let buffers = raise_buffers()?;
         let (lac, server, core) = (quiet_router("lac")?, quiet_router("srv")?, quiet_router("core")?);
         for (near, far, address) in [
@@ -80,7 +81,7 @@ impl Bed {
             Veth::create([(&server, near), (far, "eth0")], &both)?;
             server.bring_up(near, address)?;
             far.ip("link set eth0 up")?;
-            server.offload(near, NEAR)?;
+            server.offload(near, SERVER_OFFLOADS)?;
         }
         for number in 0..LACS {
             lac.ip(&format!("addr add {}/16 dev eth0", lac_address(number).ip()))?;
@@ -89,7 +90,7 @@ impl Bed {
         core.ip("route add default via 203.0.113.1")?;
         lac.ip(&format!("route add default via {}", SERVER.ip()))?;
         core.ip("route add blackhole 198.51.100.0/24")?;
-        core.ip(&format!("addr add {PROBED}/32 dev lo"))?;
+        core.ip(&format!("addr add {PROBE_TARGET}/32 dev lo"))?;
         server.ip(&format!("route add 198.51.100.0/24 via {CORE}"))?;
         Ok(Self {
             at_lac: Counter::open(&lac, "eth0")?,
@@ -103,7 +104,7 @@ impl Bed {
 
     /// Sets GRO on the LAC and core interfaces. It is off while packets are counted, so that these hosts use
     /// little of the server's CPU core, and on for TCP, as on real hosts.
-    pub fn set_far_offload(&self, on: bool) -> Result<()> {
+    pub fn set_peer_gro(&self, on: bool) -> Result<()> {
         for namespace in [&self.lac, &self.core] {
             namespace.offload("eth0", if on { "gro on" } else { "gro off" })?;
         }
@@ -141,7 +142,9 @@ impl Bed {
     /// Describes the settings that affect the results, one per line.
     pub fn settings(&self) -> Vec<String> {
         vec![
-            format!("both LNS interfaces: ethtool -K {NEAR} (as on a physical NIC), txqueuelen {QUEUE}"),
+            format!(
+                "both LNS interfaces: ethtool -K {SERVER_OFFLOADS} (as on a physical NIC), txqueuelen {TX_QUEUE_LEN}"
+            ),
             "LAC and core interfaces: GRO off for UDP, on for TCP; UDP packets are counted by the receiving \
              interface and then dropped"
                 .into(),
@@ -177,11 +180,10 @@ pub(super) fn quiet_router(role: &str) -> Result<Namespace> {
 }
 
 /// Raises the host's default and maximum socket buffer sizes.
-pub(super) fn raise_buffers() -> Result<Vec<ChangedSetting>> {
+pub(super) fn raise_buffers() -> Result<Vec<SysctlGuard>> {
     let raise = |name: &str| {
         let path = PathBuf::from(format!("/proc/sys/net/core/{name}"));
-        ChangedSetting::new(path.clone(), &SOCKET_BUFFER.to_string())
-            .map_err(|source| Error::io(&path, source))
+        SysctlGuard::new(path.clone(), &SOCKET_BUFFER.to_string()).map_err(|source| Error::io(&path, source))
     };
     BUFFER_SETTINGS.into_iter().map(raise).collect()
 }

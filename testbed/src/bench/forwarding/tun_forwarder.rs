@@ -20,7 +20,7 @@ use nix::sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, SockaddrIn
 use nix::sys::uio::writev;
 use tun_rs::{DeviceBuilder, IDEAL_BATCH_SIZE, SyncDevice, VIRTIO_NET_HDR_LEN};
 
-use super::coalesce::{self, Run, first_run};
+use super::coalesce::{self, SegmentRun, first_run};
 use super::cores;
 use super::packet::{ENCAPSULATION, inner_packet};
 
@@ -33,11 +33,11 @@ const SEGMENTS: usize = 64;
 /// Maximum bytes per burst, so that it fits in a UDP datagram.
 const BURST: usize = 65_000;
 /// How often an idle thread checks the stop flag.
-const TICK: u16 = 100;
+const POLL_TIMEOUT_MS: u16 = 100;
 
-/// The L2TP side of a [`Pump`].
+/// The L2TP side of a [`TunForwarder`].
 #[derive(Debug)]
-pub struct Ends {
+pub struct TunnelEndpoint {
     /// Must be in the same namespace as the TUN device.
     pub socket: UdpSocket,
     pub peer: SocketAddrV4,
@@ -47,14 +47,19 @@ pub struct Ends {
 
 /// A running forwarder. Dropping it stops its threads and removes the TUN device.
 #[derive(Debug)]
-pub struct Pump {
+pub struct TunForwarder {
     stop: Arc<AtomicBool>,
     threads: Vec<JoinHandle<io::Result<()>>>,
 }
 
-impl Pump {
+impl TunForwarder {
     /// Creates the TUN device `name` and starts one thread per direction, on the cores in `places`.
-    pub fn start(namespace: &Namespace, name: &str, ends: Ends, places: [usize; 2]) -> Result<Self> {
+    pub fn start(
+        namespace: &Namespace,
+        name: &str,
+        ends: TunnelEndpoint,
+        places: [usize; 2],
+    ) -> Result<Self> {
         let io = |source| Error::io("the pump", source);
         let device = namespace.enter(|| {
             DeviceBuilder::new()
@@ -72,11 +77,11 @@ impl Pump {
         socket.set_nonblocking(true).map_err(io)?;
         let outward = {
             let (device, stop) = (device.clone(), stop.clone());
-            move || outward(&device, &ends, &stop)
+            move || forward_to_peer(&device, &ends, &stop)
         };
         let inward = {
             let stop = stop.clone();
-            move || inward(&device, &socket, &stop)
+            move || forward_to_device(&device, &socket, &stop)
         };
         Ok(Self {
             stop,
@@ -98,7 +103,7 @@ impl Pump {
     }
 }
 
-impl Drop for Pump {
+impl Drop for TunForwarder {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         for thread in self.threads.drain(..) {
@@ -116,7 +121,7 @@ fn spawn(core: usize, work: impl FnOnce() -> io::Result<()> + Send + 'static) ->
 }
 
 /// Forwards packets from the device to the peer.
-fn outward(device: &SyncDevice, ends: &Ends, stop: &AtomicBool) -> io::Result<()> {
+fn forward_to_peer(device: &SyncDevice, ends: &TunnelEndpoint, stop: &AtomicBool) -> io::Result<()> {
     let mut super_packet = vec![0; VIRTIO_NET_HDR_LEN + SUPER_PACKET];
     let mut segments = vec![vec![0; ENCAPSULATION + usize::from(MTU)]; IDEAL_BATCH_SIZE];
     for segment in &mut segments {
@@ -129,7 +134,7 @@ fn outward(device: &SyncDevice, ends: &Ends, stop: &AtomicBool) -> io::Result<()
             Ok(count) => {
                 let mut sent = 0;
                 while sent < count {
-                    let train = train(&sizes[sent..count]);
+                    let train = burst_len(&sizes[sent..count]);
                     send(&ends.socket, &peer, &segments[sent..sent + train], &sizes[sent..])?;
                     sent += train;
                 }
@@ -143,7 +148,7 @@ fn outward(device: &SyncDevice, ends: &Ends, stop: &AtomicBool) -> io::Result<()
 
 /// Returns how many leading packets fit in one GSO burst. They must have the same size, except that the last
 /// may be shorter.
-fn train(sizes: &[usize]) -> usize {
+fn burst_len(sizes: &[usize]) -> usize {
     let first = sizes[0];
     let room = (BURST / (first + ENCAPSULATION)).clamp(1, SEGMENTS);
     let same = sizes.iter().take(room).take_while(|size| **size == first).count();
@@ -176,7 +181,7 @@ fn send(socket: &UdpSocket, peer: &SockaddrIn, segments: &[Vec<u8>], sizes: &[us
 }
 
 /// Forwards packets from the peer to the device.
-fn inward(device: &SyncDevice, socket: &UdpSocket, stop: &AtomicBool) -> io::Result<()> {
+fn forward_to_device(device: &SyncDevice, socket: &UdpSocket, stop: &AtomicBool) -> io::Result<()> {
     let mut burst = vec![0; SUPER_PACKET];
     while !stop.load(Ordering::Relaxed) {
         let Some((length, segment)) = receive(socket, &mut burst)? else {
@@ -197,7 +202,7 @@ fn inward(device: &SyncDevice, socket: &UdpSocket, stop: &AtomicBool) -> io::Res
 }
 
 /// Writes one run of coalesced segments to the device in one system call.
-fn write(device: &SyncDevice, run: &Run, packets: &[&[u8]]) -> io::Result<()> {
+fn write(device: &SyncDevice, run: &SegmentRun, packets: &[&[u8]]) -> io::Result<()> {
     let mut slices = [IoSlice::new(&[]); 1 + coalesce::SEGMENTS];
     slices[0] = IoSlice::new(&run.header);
     for (slice, packet) in slices[1..].iter_mut().zip(packets) {
@@ -232,10 +237,10 @@ fn receive(socket: &UdpSocket, buffer: &mut [u8]) -> io::Result<Option<(usize, u
     Ok(Some((message.bytes, segment.unwrap_or(message.bytes))))
 }
 
-/// Waits until `descriptor` is readable, for at most `TICK`.
+/// Waits until `descriptor` is readable, for at most `POLL_TIMEOUT_MS`.
 fn wait(descriptor: BorrowedFd<'_>) -> io::Result<()> {
     let mut descriptors = [PollFd::new(descriptor, PollFlags::POLLIN)];
-    match poll(&mut descriptors, PollTimeout::from(TICK)) {
+    match poll(&mut descriptors, PollTimeout::from(POLL_TIMEOUT_MS)) {
         Ok(_) | Err(nix::errno::Errno::EINTR) => Ok(()),
         Err(error) => Err(error.into()),
     }
@@ -246,7 +251,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_train_is_of_one_size_but_for_its_last() {
+    fn burst_has_equal_sizes_except_for_the_last_packet() {
         let cases: [(&[usize], usize); 6] = [
             (&[1400, 1400, 900, 1400], 3),
             (&[1400, 1400, 1401], 2),
@@ -256,7 +261,7 @@ mod tests {
             (&[52; 100], 64),
         ];
         for (sizes, expected) in cases {
-            assert_eq!(train(sizes), expected, "{sizes:?}");
+            assert_eq!(burst_len(sizes), expected, "{sizes:?}");
         }
     }
 }

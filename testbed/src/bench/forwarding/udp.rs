@@ -4,17 +4,17 @@ use std::time::{Duration, Instant};
 
 use holdfast_host::Result;
 
-use super::counter::{Arrived, Counter};
-use super::cpu::Used;
-use super::load::{Load, Sent};
-use super::rate_search::{Found, Search, Step};
+use super::counter::{Counter, RxCounts};
+use super::cpu::CpuTime;
+use super::load::{Load, SendStats};
+use super::rate_search::{Search, SearchResult, Step};
 
 /// Packets that arrive later than this after the last send count as lost, so that a large buffer does not
 /// look like a fast server.
 const GRACE: Duration = Duration::from_millis(10);
 /// How often the receive counter is read while the queues drain.
-const REST: Duration = Duration::from_millis(15);
-const REST_LIMIT: Duration = Duration::from_secs(3);
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(15);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Durations of the measurement phases.
 #[derive(Clone, Copy, Debug)]
@@ -26,7 +26,7 @@ pub struct Times {
 
 /// A load in one direction, and the counter at its destination.
 #[derive(Debug)]
-pub struct Path<'a> {
+pub struct LoadPath<'a> {
     pub load: Load,
     pub arrivals: &'a Counter,
     /// Bytes by which a datagram's UDP payload grows in transit. Negative for decapsulation.
@@ -38,7 +38,7 @@ pub struct Path<'a> {
 /// Result of a UDP case.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct UdpResult {
-    pub found: Found,
+    pub found: SearchResult,
     /// The server's user CPU time per packet at the rate found. `system_ns` is its kernel time, and
     /// `machine_ns` covers the whole machine except the generator's busy-waiting.
     pub user_ns: f64,
@@ -46,16 +46,16 @@ pub struct UdpResult {
     pub machine_ns: f64,
 }
 
-impl Path<'_> {
+impl LoadPath<'_> {
     /// Sends the load at one rate. Returns the send totals and the loss.
-    pub fn step(&self, rate: f64, time: Duration) -> Result<(Sent, Step)> {
+    pub fn step(&self, rate: f64, time: Duration) -> Result<(SendStats, Step)> {
         let before = self.arrivals.read()?;
         let sent = self.load.run(self.places, rate, time)?;
         std::thread::sleep(GRACE);
         let arrived = self.arrivals.read()?.since(before);
         let expected = sent.payload as i64 + self.growth * sent.datagrams as i64;
         let loss = 1.0 - arrived.payload() as f64 / expected.max(1) as f64;
-        self.rest()?;
+        self.wait_until_drained()?;
         let offered = sent.datagrams as f64 / sent.seconds;
         Ok((
             sent,
@@ -67,11 +67,11 @@ impl Path<'_> {
     }
 
     /// Waits until packets stop arriving.
-    fn rest(&self) -> Result<Arrived> {
-        let deadline = Instant::now() + REST_LIMIT;
+    fn wait_until_drained(&self) -> Result<RxCounts> {
+        let deadline = Instant::now() + DRAIN_TIMEOUT;
         let mut last = self.arrivals.read()?;
         loop {
-            std::thread::sleep(REST);
+            std::thread::sleep(DRAIN_POLL_INTERVAL);
             let now = self.arrivals.read()?;
             // Ignore occasional control messages.
             if now.packets - last.packets <= 2 || Instant::now() > deadline {
@@ -82,7 +82,7 @@ impl Path<'_> {
     }
 
     /// Searches for the highest rate with tolerable loss.
-    pub fn search(&self, times: Times) -> Result<Found> {
+    pub fn search(&self, times: Times) -> Result<SearchResult> {
         // The first step resolves neighbours and warms caches. The throughput under overload gives the search
         // its starting point.
         self.step(1000.0, times.step / 4)?;
@@ -98,9 +98,9 @@ impl Path<'_> {
     /// Searches for the highest rate, then measures the CPU time per packet at that rate.
     pub fn measure(&self, server: u32, times: Times) -> Result<UdpResult> {
         let found = self.search(times)?;
-        let before = Used::now(server)?;
+        let before = CpuTime::now(server)?;
         let (sent, _) = self.step(found.rate.max(1000.0), times.steady)?;
-        let used = Used::now(server)?.since(before);
+        let used = CpuTime::now(server)?.since(before);
         let a_packet = |seconds: f64| seconds * 1e9 / sent.datagrams.max(1) as f64;
         Ok(UdpResult {
             found,

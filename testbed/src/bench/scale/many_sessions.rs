@@ -7,17 +7,17 @@ use holdfast_lab::cluster::{CORE, Node};
 use holdfast_lab::daemon::Memory;
 use holdfast_lab::load_generator::Command;
 
-use super::{PATIENCE, Result, Run, ScaleResult, WEB_PORT, longest};
-use crate::bench::Setting;
+use super::{Result, Run, STEP_TIMEOUT, ScaleResult, WEB_PORT, longest};
+use crate::bench::BenchParams;
 use crate::bench::forwarding::cpu;
 
 const SESSIONS_PER_TUNNEL: u32 = 250;
 /// Wait for accounting and snapshots to catch up, and also the duration of the idle CPU measurement. It spans
 /// one write of the traffic counters.
-const REST: Duration = Duration::from_secs(22);
+const SETTLE_TIME: Duration = Duration::from_secs(22);
 const IDLE_SAMPLES: u32 = 9;
 /// How long the subscribers are watched after a kill, and before it for comparison.
-const WATCH: Duration = Duration::from_secs(4);
+const OBSERVATION_TIME: Duration = Duration::from_secs(4);
 const PINGS_PER_MS: u64 = 10;
 const QUERY_ROUNDS: usize = 3;
 const USER: &str = "fixed777@isp.example";
@@ -30,7 +30,7 @@ struct Usage {
     cpu: Duration,
 }
 
-pub fn hold(setting: &Setting, sessions: u32, has_blocks: bool) -> Result<ScaleResult> {
+pub fn hold(setting: &BenchParams, sessions: u32, has_blocks: bool) -> Result<ScaleResult> {
     let tunnels = (sessions / SESSIONS_PER_TUNNEL).max(setting.tunnels);
     let mut run = Run::start(setting, (sessions, tunnels), sessions, has_blocks)?;
     run.fill(setting.concurrency)?;
@@ -47,35 +47,35 @@ impl Run {
         self.crowd.dial(sessions, Some(concurrency))?;
         let report = self
             .crowd
-            .wait_until("the end of the setup", PATIENCE, |report| {
+            .wait_until("the end of the setup", STEP_TIMEOUT, |report| {
                 report.calls_to_place + report.sessions_pending == 0
             })?;
         self.expect_none(
             report.sessions_failed,
             &format!("calls failed: {:?}", report.failures),
         );
-        self.note("setup", report.setup_rate, "sessions/s");
+        self.record("setup", report.setup_rate, "sessions/s");
         let cpu = self.usage()?.cpu.saturating_sub(empty.cpu);
         let each = |total: f64| total / 3.0 / f64::from(sessions);
-        self.note(
+        self.record(
             "CPU time of the setup, per session and node",
             each(cpu.as_micros() as f64),
             "µs",
         );
         self.ping_all()?;
-        std::thread::sleep(REST);
+        std::thread::sleep(SETTLE_TIME);
         let (idle, full) = self.idle_usage()?;
-        self.note("idle CPU per node", 100.0 * idle / 3.0, "% of a core");
+        self.record("idle CPU per node", 100.0 * idle / 3.0, "% of a core");
         for (name, before, after) in [
             ("daemon", empty.memory_bytes, full.memory_bytes),
             ("BPF maps", empty.map_bytes, full.map_bytes),
         ] {
-            self.note(
+            self.record(
                 format!("{name}: memory per node without sessions"),
                 ((before / 3) >> 20) as f64,
                 "MiB",
             );
-            self.note(
+            self.record(
                 format!("{name}: memory per session and node"),
                 each(after.saturating_sub(before) as f64) / 1024.0,
                 "KiB",
@@ -89,7 +89,7 @@ impl Run {
     fn idle_usage(&self) -> Result<(f64, Usage)> {
         let (first, begun, mut samples) = (self.usage()?, Instant::now(), Vec::new());
         for _ in 0..IDLE_SAMPLES {
-            std::thread::sleep(REST / IDLE_SAMPLES);
+            std::thread::sleep(SETTLE_TIME / IDLE_SAMPLES);
             samples.push(self.usage()?);
         }
         let cpu = samples.last().map_or(first.cpu, |last| last.cpu) - first.cpu;
@@ -106,15 +106,15 @@ impl Run {
             fast_sessions: 0,
             fast_interval_us: 0,
         };
-        self.crowd.ask(&ping(all / PINGS_PER_MS))?;
+        self.crowd.request(&ping(all / PINGS_PER_MS))?;
         self.crowd
-            .wait_until("a ping of each session", PATIENCE, |report| {
+            .wait_until("a ping of each session", STEP_TIMEOUT, |report| {
                 report.pings_sent >= all
             })?;
-        self.crowd.ask(&ping(0))?;
+        self.crowd.request(&ping(0))?;
         std::thread::sleep(Duration::from_secs(1));
         let report = self.crowd.report()?;
-        self.note(
+        self.record(
             "pings to the core that were answered",
             100.0 * report.pings_answered as f64 / report.pings_sent as f64,
             "%",
@@ -127,14 +127,14 @@ impl Run {
         for pid in self.stage.bed.nodes.values().filter_map(Node::pid) {
             usage.memory_bytes += Memory::of(pid)?.pss;
             usage.map_bytes += map_bytes(pid)?;
-            usage.cpu += cpu::ran(pid)?;
+            usage.cpu += cpu::process_cpu_time(pid)?;
         }
         Ok(usage)
     }
 
     fn time_queries(&mut self) -> Result<()> {
         for command in [&["sessions", "--find", USER][..], &["why", USER], &["status"]] {
-            self.time(&command.join(" "), |node| Ok(node.ask(command).map(drop)?))?;
+            self.time(&command.join(" "), |node| Ok(node.run_cli(command).map(drop)?))?;
         }
         let (search, line) = (format!("/search?q={USER}"), format!("/line?who={USER}"));
         let pages = ["/", &search, "/search?q=isp.example", &line, "/lacs"].map(|page| (WEB_PORT, page));
@@ -166,37 +166,37 @@ impl Run {
                 .extend(query(node).err().map(|error| format!("{name}: {error}")));
             times.push(begun.elapsed().as_secs_f64() * 1e3);
         }
-        self.note(format!("{name}, longest of {QUERY_ROUNDS}"), longest(times), "ms");
+        self.record(format!("{name}, longest of {QUERY_ROUNDS}"), longest(times), "ms");
         Ok(())
     }
 
     fn kill(&mut self, victim: u8, event: &str) -> Result<()> {
         let logs = self.stage.bed.log_ends();
         self.stage.begin()?;
-        self.stage.simulator.ask(&Command::Mark)?;
-        let before = self.observe(WATCH)?;
-        self.note(
+        self.stage.simulator.request(&Command::Mark)?;
+        let before = self.observe(OBSERVATION_TIME)?;
+        self.record(
             format!("{event}: longest data gap before"),
             longest(before.fast_gaps_ms),
             "ms",
         );
-        self.stage.simulator.ask(&Command::Mark)?;
+        self.stage.simulator.request(&Command::Mark)?;
         self.stage.bed.node(victim)?.kill()?;
-        let after = self.observe(WATCH)?;
-        self.note(
+        let after = self.observe(OBSERVATION_TIME)?;
+        self.record(
             format!("{event}: longest data gap"),
             longest(after.fast_gaps_ms),
             "ms",
         );
-        self.note(
+        self.record(
             format!("{event}: longest control gap"),
             longest(after.control_gaps_ms.into_iter().flatten()),
             "ms",
         );
         self.stop_pings()?;
-        self.bring_back(victim, event)?;
+        self.restart_node(victim, event)?;
         // The kernel frees the killed process's maps a moment later.
-        std::thread::sleep(WATCH);
+        std::thread::sleep(OBSERVATION_TIME);
         self.expect_no_withdrawal(logs, event);
         Ok(())
     }

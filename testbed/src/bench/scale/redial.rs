@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use holdfast_lab::load_generator::{Command, Report};
 
-use super::{PATIENCE, Result, Run, ScaleResult, longest};
-use crate::bench::Setting;
+use super::{Result, Run, STEP_TIMEOUT, ScaleResult, longest};
+use crate::bench::BenchParams;
 
 const SESSIONS_PER_TUNNEL: u32 = 10;
 const REDIALS: u32 = 2;
@@ -18,13 +18,13 @@ const SLOW_HELLO_MS: f64 = 700.0;
 
 /// Response times during one mass dial, in milliseconds.
 #[derive(Default)]
-struct Waits {
+struct ResponseTimes {
     /// The slowest HELLO of each period.
     hellos: Vec<f64>,
     status: Vec<f64>,
 }
 
-pub fn redial(setting: &Setting, sessions: u32, has_blocks: bool) -> Result<ScaleResult> {
+pub fn redial(setting: &BenchParams, sessions: u32, has_blocks: bool) -> Result<ScaleResult> {
     let mut run = Run::start(
         setting,
         (sessions, sessions / SESSIONS_PER_TUNNEL),
@@ -33,64 +33,64 @@ pub fn redial(setting: &Setting, sessions: u32, has_blocks: bool) -> Result<Scal
     )?;
     run.stage.begin()?;
     run.stop_pings()?;
-    run.wave("first dial", false)?;
+    run.dial_all("first dial", false)?;
     for number in 1..=REDIALS {
-        run.crowd.ask(&Command::Close)?;
-        run.wave(&format!("redial {number}"), true)?;
+        run.crowd.request(&Command::Close)?;
+        run.dial_all(&format!("redial {number}"), true)?;
     }
     run.finish()
 }
 
 impl Run {
     /// Dials all sessions. With `kills`, kills the leader when a fifth of them are up.
-    fn wave(&mut self, name: &str, kills: bool) -> Result<()> {
+    fn dial_all(&mut self, name: &str, kills: bool) -> Result<()> {
         let (all, before, begun) = (
             u64::from(self.result.sessions),
             self.crowd.report()?,
             Instant::now(),
         );
-        let (logs, mut waits) = (self.stage.bed.log_ends(), Waits::default());
+        let (logs, mut waits) = (self.stage.bed.log_ends(), ResponseTimes::default());
         self.dial_until(all / 5, &mut waits)?;
         let victim = kills.then(|| self.stage.leader()).transpose()?;
         if let Some(victim) = victim {
-            self.stage.simulator.ask(&Command::Mark)?;
+            self.stage.simulator.request(&Command::Mark)?;
             self.stage.bed.node(victim)?.kill()?;
             let gaps = self.observe(PERIOD)?.control_gaps_ms;
-            self.note(
+            self.record(
                 format!("{name}: longest wait of a HELLO at the kill"),
                 longest(gaps.into_iter().flatten()),
                 "ms",
             );
         }
         let report = self.dial_until(all, &mut waits)?;
-        self.note(
+        self.record(
             format!("{name}: until all sessions are up"),
             begun.elapsed().as_secs_f64(),
             "s",
         );
-        self.note(
+        self.record(
             format!("{name}: longest wait of a HELLO"),
             longest(waits.hellos),
             "ms",
         );
-        self.note(
+        self.record(
             format!("{name}: slowest \"holdfast status\""),
             longest(waits.status),
             "ms",
         );
         for (reason, count) in &report.failures {
             let count = count - before.failures.get(reason).unwrap_or(&0);
-            self.note(format!("{name}: dialled again ({reason})"), count as f64, "calls");
+            self.record(format!("{name}: dialled again ({reason})"), count as f64, "calls");
         }
         if let Some(victim) = victim {
-            self.bring_back(victim, &format!("{name}, former leader"))?;
+            self.restart_node(victim, &format!("{name}, former leader"))?;
         }
         self.expect_no_withdrawal(logs, name);
         Ok(())
     }
 
     /// Dials until `open` sessions are up. Like a CPE, a subscriber redials after a failed call.
-    fn dial_until(&mut self, open: u64, waits: &mut Waits) -> Result<Report> {
+    fn dial_until(&mut self, open: u64, waits: &mut ResponseTimes) -> Result<Report> {
         let begun = Instant::now();
         loop {
             self.crowd.dial(self.result.sessions, None)?;
@@ -99,20 +99,20 @@ impl Run {
             if report.sessions_open >= open {
                 return Ok(report);
             }
-            if begun.elapsed() > PATIENCE {
+            if begun.elapsed() > STEP_TIMEOUT {
                 return Err(format!("not all calls got in: {report:?}").into());
             }
         }
     }
 
-    fn watch_period(&mut self, waits: &mut Waits) -> Result<()> {
-        self.stage.simulator.ask(&Command::Mark)?;
+    fn watch_period(&mut self, waits: &mut ResponseTimes) -> Result<()> {
+        self.stage.simulator.request(&Command::Mark)?;
         let running = self.stage.bed.nodes.values().filter(|node| node.pid().is_some());
         if waits.hellos.len().is_multiple_of(PERIODS_PER_STATUS)
             && let Some(node) = running.cycle().nth(waits.status.len())
         {
             let begun = Instant::now();
-            node.ask(&["status"])?;
+            node.run_cli(&["status"])?;
             waits.status.push(begun.elapsed().as_secs_f64() * 1e3);
         }
         let wait = longest(self.observe(PERIOD)?.control_gaps_ms.into_iter().flatten());

@@ -10,8 +10,8 @@ use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use holdfast_host::Error;
 use holdfast_lab::capture::retry;
 use holdfast_lab::cluster::error::Result;
-use holdfast_lab::cluster::fixture::Stage;
-use holdfast_lab::cluster::topology::{ANYCAST, Bed};
+use holdfast_lab::cluster::fixture::ChaosFixture;
+use holdfast_lab::cluster::topology::{ANYCAST, ChaosLab};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::ethernet::{Port, cable};
 use holdfast_lab::namespace::Namespace;
@@ -20,13 +20,13 @@ use holdfast_management::api::EthernetInfo;
 use nix::sys::signal::Signal;
 
 use self::traffic::{End, Traffic};
-use super::restart::order;
+use super::restart::move_groups;
 
 const PEER: Ipv4Addr = Ipv4Addr::new(10, 10, 1, 201);
 
-type Step = fn(&mut Bed, &Namespace, u8) -> Result<()>;
+type Step = fn(&mut ChaosLab, &Namespace, u8) -> Result<()>;
 
-/// Each fault with its repair. [`Stage::restore`] does the rest.
+/// Each fault with its repair. [`ChaosFixture::restore`] does the rest.
 const FAULTS: [(&str, Step, Step); 5] = [
     ("kill -9", |bed, _, node| bed.node(node)?.kill(), |_, _, _| Ok(())),
     (
@@ -37,8 +37,8 @@ const FAULTS: [(&str, Step, Step); 5] = [
     (
         "partition",
         |bed, _, node| {
-            bed.mesh.mute(node);
-            bed.mesh.deafen(node);
+            bed.mesh.drop_from(node);
+            bed.mesh.drop_to(node);
             Ok(())
         },
         |bed, _, _| {
@@ -53,20 +53,20 @@ const FAULTS: [(&str, Step, Step); 5] = [
     ),
     (
         "drain",
-        |bed, _, node| order(bed, "drain", node, |groups| groups == 0),
-        |bed, _, node| order(bed, "undrain", node, |groups| groups > 0),
+        |bed, _, node| move_groups(bed, "drain", node, |groups| groups == 0),
+        |bed, _, node| move_groups(bed, "undrain", node, |groups| groups > 0),
     ),
 ];
 
-pub fn lose_the_owner(stage: &mut Stage) -> Result<()> {
-    with_traffic(stage, play)
+pub fn fail_owner(stage: &mut ChaosFixture) -> Result<()> {
+    with_traffic(stage, inject_faults)
 }
 
 /// Runs another scenario while the pseudowires carry traffic. `play` receives a function that checks that
 /// they still forward, in their original sessions.
 pub(super) fn with_pseudowires(
-    stage: &mut Stage,
-    play: impl FnOnce(&mut Stage, &dyn Fn(&Bed) -> Result<()>) -> Result<()>,
+    stage: &mut ChaosFixture,
+    play: impl FnOnce(&mut ChaosFixture, &dyn Fn(&ChaosLab) -> Result<()>) -> Result<()>,
 ) -> Result<()> {
     with_traffic(stage, |stage, _, traffic| {
         let before = sessions(&stage.bed)?;
@@ -78,11 +78,11 @@ pub(super) fn with_pseudowires(
 }
 
 fn with_traffic(
-    stage: &mut Stage,
-    play: impl FnOnce(&mut Stage, &Namespace, &Traffic) -> Result<()>,
+    stage: &mut ChaosFixture,
+    play: impl FnOnce(&mut ChaosFixture, &Namespace, &Traffic) -> Result<()>,
 ) -> Result<()> {
     let switch = build_switch(&stage.bed)?;
-    let _far = start_far_end(&stage.bed, &switch)?;
+    let _far = start_remote_peer(&stage.bed, &switch)?;
     let sections = format!(
         "\n[[pseudowire]]\nname = 'static'\ntrunk = 'trunk'\nvlan = 100\nsignalling = 'static'\npeer = '{PEER}'\npeer_port = 1702\n\
          send_session_id = 1\nreceive_session_id = 1\nsequencing = true\nbroadcast_rate = 100000\n\n\
@@ -107,7 +107,10 @@ fn with_traffic(
         ],
     ]);
     let played = play(stage, &switch, &traffic);
-    traffic.stop().into_iter().for_each(|fault| stage.breach(fault));
+    traffic
+        .stop()
+        .into_iter()
+        .for_each(|fault| stage.violation(fault));
     played?;
     stage
         .bed
@@ -125,12 +128,12 @@ fn with_traffic(
     })?)
 }
 
-fn play(stage: &mut Stage, switch: &Namespace, traffic: &Traffic) -> Result<()> {
+fn inject_faults(stage: &mut ChaosFixture, switch: &Namespace, traffic: &Traffic) -> Result<()> {
     traffic.silence_far_hosts()?;
     let before = sessions(&stage.bed)?;
     for (turn, (name, inflict, repair)) in FAULTS.into_iter().enumerate() {
-        let owner = wires(&stage.bed)?[turn % 2].owner.get() as u8;
-        stage.event(|bed| {
+        let owner = wait_for_pseudowires(&stage.bed)?[turn % 2].owner.get() as u8;
+        stage.measure_event(|bed| {
             traffic.take_longest_gap();
             inflict(bed, switch, owner)
         })?;
@@ -148,14 +151,14 @@ fn play(stage: &mut Stage, switch: &Namespace, traffic: &Traffic) -> Result<()> 
 }
 
 /// The tunnel and session ID of each pseudowire.
-fn sessions(bed: &Bed) -> Result<Vec<(u16, u16)>> {
-    Ok(wires(bed)?
+fn sessions(bed: &ChaosLab) -> Result<Vec<(u16, u16)>> {
+    Ok(wait_for_pseudowires(bed)?
         .iter()
         .map(|wire| (wire.tunnel_id, wire.session_id))
         .collect())
 }
 
-fn expect_sessions(bed: &Bed, before: &[(u16, u16)]) -> Result<()> {
+fn expect_sessions(bed: &ChaosLab, before: &[(u16, u16)]) -> Result<()> {
     let after = sessions(bed)?;
     Ok(expect_that(before == after, || {
         format!("the pseudowires' sessions {before:?} have become {after:?}")
@@ -163,9 +166,9 @@ fn expect_sessions(bed: &Bed, before: &[(u16, u16)]) -> Result<()> {
 }
 
 /// Waits until both pseudowires are up and node 1 has learned both remote MAC addresses of each.
-fn wires(bed: &Bed) -> Result<Vec<EthernetInfo>> {
+fn wait_for_pseudowires(bed: &ChaosLab) -> Result<Vec<EthernetInfo>> {
     Ok(retry(|| {
-        let answer = bed.nodes[&1].ask(&["pseudowires"]).map_err(Error::unmet)?;
+        let answer = bed.nodes[&1].run_cli(&["pseudowires"]).map_err(Error::unmet)?;
         let wires: Vec<EthernetInfo> = serde_json::from_value(answer).map_err(Error::unmet)?;
         expect_that(
             wires.iter().all(|wire| wire.is_up() && wire.addresses == 2),
@@ -176,7 +179,7 @@ fn wires(bed: &Bed) -> Result<Vec<EthernetInfo>> {
 }
 
 /// Creates a bridge with one port per node, and one port that leads to the interface `host`.
-fn build_switch(bed: &Bed) -> Result<Namespace> {
+fn build_switch(bed: &ChaosLab) -> Result<Namespace> {
     let switch = Namespace::create("switch")?;
     switch.ip("link add bridge type bridge mcast_snooping 0")?;
     switch.ip("link set bridge addrgenmode none")?;
@@ -191,7 +194,7 @@ fn build_switch(bed: &Bed) -> Result<Namespace> {
     Ok(switch)
 }
 
-fn start_far_end(bed: &Bed, switch: &Namespace) -> Result<NodeUnderTest> {
+fn start_remote_peer(bed: &ChaosLab, switch: &Namespace) -> Result<NodeUnderTest> {
     bed.lac.ip(&format!("addr add {PEER}/32 dev lo"))?;
     cable(&bed.lac, switch, "trunk", "far")?;
     let settings = Settings {

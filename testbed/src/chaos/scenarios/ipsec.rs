@@ -10,19 +10,24 @@ use holdfast_host::Error;
 use holdfast_lab::capture::{Capture, retry};
 use holdfast_lab::cluster::error::Result;
 use holdfast_lab::cluster::features::ipsec::ADDRESS;
-use holdfast_lab::cluster::fixture::Stage;
-use holdfast_lab::cluster::topology::{ANYCAST, Bed, CORE, FIRST_LAC};
+use holdfast_lab::cluster::fixture::ChaosFixture;
+use holdfast_lab::cluster::topology::{ANYCAST, CORE, ChaosLab, FIRST_LAC};
 use holdfast_lab::error::expect_that;
 
-pub fn kill_holder_and_cut_owner(stage: &mut Stage) -> Result<()> {
+pub fn kill_announcer_and_fail_owner_link(stage: &mut ChaosFixture) -> Result<()> {
     let filter = format!("udp and (src {ANYCAST} and dst net 10.10.1.0/28 or port 9)");
-    let capture = Capture::start(&stage.bed.router(2).namespace, "any", &filter, stage.bed.folder())?;
-    let holder = wait_for_holder(&stage.bed, None)?;
+    let capture = Capture::start(
+        &stage.bed.router(2).namespace,
+        "any",
+        &filter,
+        stage.bed.directory(),
+    )?;
+    let holder = wait_for_announcer(&stage.bed, None)?;
     let mut took = Duration::ZERO;
-    stage.event(|bed| {
+    stage.measure_event(|bed| {
         let killed = Instant::now();
         bed.node(holder)?.kill()?;
-        wait_for_holder(bed, Some(holder))?;
+        wait_for_announcer(bed, Some(holder))?;
         took = killed.elapsed();
         Ok(())
     })?;
@@ -34,10 +39,10 @@ pub fn kill_holder_and_cut_owner(stage: &mut Stage) -> Result<()> {
 
     // The owner's default route still leads to the LACs, through the core.
     let owner = stage.owner()?;
-    stage.event(|bed| bed.set_router_link(1, owner, false))?;
+    stage.measure_event(|bed| bed.set_router_link(1, owner, false))?;
     stage.bed.set_router_link(1, owner, true)?;
     stage.restore()?;
-    wait_for_holder(&stage.bed, None)?;
+    wait_for_announcer(&stage.bed, None)?;
 
     let last = || std::net::UdpSocket::bind((CORE, 0))?.send_to(b"end", (FIRST_LAC, 9));
     stage.bed.core.enter(last)??;
@@ -55,7 +60,7 @@ pub fn kill_holder_and_cut_owner(stage: &mut Stage) -> Result<()> {
 }
 
 /// Waits until exactly one node announces the address, other than `former`.
-fn wait_for_holder(bed: &Bed, former: Option<u8>) -> Result<u8> {
+fn wait_for_announcer(bed: &ChaosLab, former: Option<u8>) -> Result<u8> {
     Ok(retry(|| match bed.router(1).nodes_for(&ADDRESS.to_string()) {
         Ok(nodes) if nodes.len() == 1 && Some(nodes[0]) != former => Ok(nodes[0]),
         other => Err(Error::unmet(format!(

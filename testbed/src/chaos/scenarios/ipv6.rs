@@ -8,7 +8,7 @@ use std::net::Ipv6Addr;
 use std::time::{Duration, Instant};
 
 use holdfast_lab::cluster::error::{Error, Result};
-use holdfast_lab::cluster::fixture::Stage;
+use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::real_client::RealClient;
 use holdfast_lab::cluster::topology::CORE6;
 use holdfast_lab::dhcp6::{global_address, start_dhcp6c};
@@ -22,8 +22,8 @@ const PAST_T1: u32 = 7_300;
 const FROM_T1_PAST_T2: u32 = 4_400;
 const PAST_RETRANSMISSION: u32 = 15;
 /// How long the client may take to notice an expired timer, or a node to answer.
-const LIMIT: Duration = Duration::from_secs(20);
-const POLL: Duration = Duration::from_millis(100);
+const TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Messages in dhcp6c's log.
 const RENEW: &str = "send renew";
 const REBIND: &str = "send rebind";
@@ -31,37 +31,37 @@ const REPLY: &str = "receive reply";
 
 /// The client's global IPv6 addresses.
 #[derive(Clone, Copy, Debug)]
-struct Line {
+struct ClientAddresses {
     /// Learned from a Router Advertisement.
     link: Ipv6Addr,
     /// Taken from the delegated prefix.
     lan: Ipv6Addr,
 }
 
-pub fn renewed(stage: &mut Stage) -> Result<()> {
+pub fn renew_and_rebind(stage: &mut ChaosFixture) -> Result<()> {
     let client = stage.redial_as(USER, &["+ipv6"])?;
     let link = global_address(client.guest(), client.interface())?;
     start_dhcp6c(client.guest())?;
     let lan = global_address(client.guest(), "eth0")?;
-    let line = Line { link, lan };
+    let line = ClientAddresses { link, lan };
     let prefix = delegated(stage, line)?;
     expect(prefix.contains(&lan), || {
         format!("the client's {lan} is not in {prefix}")
     })?;
-    expect_line(stage, line, prefix, "at first")?;
+    expect_addresses(stage, line, prefix, "at first")?;
 
     let first = owner(stage, line)?;
-    stage.event(|bed| bed.node(first)?.kill())?;
-    expect_line(stage, line, prefix, "after the first death")?;
+    stage.measure_event(|bed| bed.node(first)?.kill())?;
+    expect_addresses(stage, line, prefix, "after the first death")?;
     let guest = stage.real_client()?.guest();
     let replies = count(guest, REPLY);
-    put_forward(guest, PAST_T1)?;
+    advance_clock(guest, PAST_T1)?;
     wait_for(guest, RENEW, 1)?;
     wait_for(guest, REPLY, replies + 1)?;
     expect(count(guest, REBIND) == 0, || {
         format!("the Renew was not answered\n{}", guest.read("dhcp6c.log"))
     })?;
-    expect_line(stage, line, prefix, "after the Renew")?;
+    expect_addresses(stage, line, prefix, "after the Renew")?;
     let second = owner(stage, line)?;
     expect(second != first, || {
         format!("node {first} is dead and owns the session")
@@ -71,33 +71,33 @@ pub fn renewed(stage: &mut Stage) -> Result<()> {
     // Drop the next Renew, so that the client must rebind.
     let guest = stage.real_client()?.guest();
     let (renews, replies) = (count(guest, RENEW), count(guest, REPLY));
-    RealClient::set_heard(&stage.bed.lac, false)?;
-    put_forward(guest, PAST_T1)?;
+    RealClient::set_upstream_enabled(&stage.bed.lac, false)?;
+    advance_clock(guest, PAST_T1)?;
     wait_for(guest, RENEW, renews + 1)?;
-    put_forward(guest, FROM_T1_PAST_T2)?;
+    advance_clock(guest, FROM_T1_PAST_T2)?;
     wait_for(guest, REBIND, 1)?;
-    RealClient::set_heard(&stage.bed.lac, true)?;
+    RealClient::set_upstream_enabled(&stage.bed.lac, true)?;
     let second = owner(stage, line)?;
-    stage.event(|bed| bed.node(second)?.kill())?;
+    stage.measure_event(|bed| bed.node(second)?.kill())?;
     let guest = stage.real_client()?.guest();
-    put_forward(guest, PAST_RETRANSMISSION)?;
+    advance_clock(guest, PAST_RETRANSMISSION)?;
     wait_for(guest, REPLY, replies + 1)?;
-    expect_line(stage, line, prefix, "after the Rebind")?;
+    expect_addresses(stage, line, prefix, "after the Rebind")?;
     stage.note(format!(
         "{prefix} of nodes {first}, {second}, {}",
         owner(stage, line)?
     ));
     stage.restore()?;
     stage.real_client()?.expect_undisturbed()?;
-    stage.dismiss_real_client();
+    stage.stop_real_client();
     Ok(())
 }
 
 /// Checks that the client's addresses are unchanged, that all nodes have its prefix, and that both addresses
 /// can ping the core.
-fn expect_line(stage: &Stage, line: Line, prefix: Ipv6Net, when: &str) -> Result<()> {
+fn expect_addresses(stage: &ChaosFixture, line: ClientAddresses, prefix: Ipv6Net, when: &str) -> Result<()> {
     let client = stage.real_client()?;
-    let found = Line {
+    let found = ClientAddresses {
         link: global_address(client.guest(), client.interface())?,
         lan: global_address(client.guest(), "eth0")?,
     };
@@ -116,11 +116,11 @@ fn expect_line(stage: &Stage, line: Line, prefix: Ipv6Net, when: &str) -> Result
 }
 
 /// Returns the delegated prefix, on which all running nodes must agree.
-fn delegated(stage: &Stage, line: Line) -> Result<Ipv6Net> {
+fn delegated(stage: &ChaosFixture, line: ClientAddresses) -> Result<Ipv6Net> {
     let mut all = Vec::new();
     for node in stage.bed.nodes.values().filter(|node| node.pid().is_some()) {
         let mut sessions = node.sessions()?;
-        sessions.retain(|session| is_of(session, line));
+        sessions.retain(|session| is_client_session(session, line));
         let prefixes: Vec<_> = sessions
             .into_iter()
             .filter_map(|session| session.delegated_prefix)
@@ -139,19 +139,19 @@ fn delegated(stage: &Stage, line: Line) -> Result<Ipv6Net> {
 }
 
 /// Whether `session` is the client's current session. An abandoned earlier session may still exist.
-fn is_of(session: &SessionInfo, line: Line) -> bool {
+fn is_client_session(session: &SessionInfo, line: ClientAddresses) -> bool {
     let prefix: Option<Ipv6Net> = session.link_prefix.as_ref().and_then(|net| net.parse().ok());
     prefix.is_some_and(|prefix| prefix.contains(&line.link))
 }
 
 /// The node that owns the client's session.
-fn owner(stage: &Stage, line: Line) -> Result<u8> {
+fn owner(stage: &ChaosFixture, line: ClientAddresses) -> Result<u8> {
     for node in stage.bed.nodes.values().filter(|node| node.pid().is_some()) {
         let sessions = node.sessions()?;
         let is_clients = |tunnel| {
             sessions
                 .iter()
-                .any(|session| is_of(session, line) && session.tunnel_id == tunnel)
+                .any(|session| is_client_session(session, line) && session.tunnel_id == tunnel)
         };
         if node.tunnels()?.iter().any(|tunnel| is_clients(tunnel.tunnel_id)) {
             return Ok(node.id);
@@ -162,7 +162,7 @@ fn owner(stage: &Stage, line: Line) -> Result<u8> {
 
 /// Advances the client's clock, and sends a non-DHCPv6 datagram that wakes dhcp6c so that it checks its
 /// timers.
-fn put_forward(guest: &Guest, seconds: u32) -> Result<()> {
+fn advance_clock(guest: &Guest, seconds: u32) -> Result<()> {
     guest.check(&format!(
         "date -s @$(($(date +%s) + {seconds})) || exit 1\n\
          timeout 1 tftp -g -r x -l /dev/null ::1 546; true"
@@ -176,12 +176,12 @@ fn count(guest: &Guest, words: &str) -> usize {
 
 /// Waits until `words` occurs at least `times` times in dhcp6c's log.
 fn wait_for(guest: &Guest, words: &str, times: usize) -> Result<()> {
-    let deadline = Instant::now() + LIMIT;
+    let deadline = Instant::now() + TIMEOUT;
     while count(guest, words) < times {
         expect(Instant::now() < deadline, || {
             format!("not {times} times {words:?} in\n{}", guest.read("dhcp6c.log"))
         })?;
-        std::thread::sleep(POLL);
+        std::thread::sleep(POLL_INTERVAL);
     }
     Ok(())
 }

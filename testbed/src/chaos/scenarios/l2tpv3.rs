@@ -2,12 +2,12 @@
 //! only L2TPv2.
 
 use holdfast_lab::cluster::error::Result;
-use holdfast_lab::cluster::fixture::Stage;
+use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::error::expect_that;
 
 use super::kill;
 
-pub fn kill_owner(stage: &mut Stage) -> Result<()> {
+pub fn kill_owner(stage: &mut ChaosFixture) -> Result<()> {
     let sessions = stage.bed.node(1)?.sessions()?;
     let pseudowires = sessions.iter().filter_map(|session| session.pseudowire.as_ref());
     let cookies: std::collections::BTreeSet<_> = pseudowires.map(|wire| wire.cookie_bytes_up).collect();

@@ -5,18 +5,18 @@ use std::fmt;
 use std::time::Duration;
 
 use holdfast_lab::cluster::error::Result;
-use holdfast_lab::cluster::firewall::{self, Dropped};
-use holdfast_lab::cluster::fixture::Stage;
-use holdfast_lab::cluster::topology::Bed;
+use holdfast_lab::cluster::firewall::{self, BlockedTraffic};
+use holdfast_lab::cluster::fixture::ChaosFixture;
+use holdfast_lab::cluster::topology::ChaosLab;
 use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 
-use super::degraded::give_back;
+use super::degraded::undrain_when_reachable;
 
-const FAILURE: Duration = Duration::from_secs(15);
+const FAILURE_DURATION: Duration = Duration::from_secs(15);
 /// Maximum delay between the link failure and the kill.
-const LONGEST_BEFORE_KILL: Duration = Duration::from_secs(3);
+const MAX_KILL_DELAY: Duration = Duration::from_secs(3);
 
 /// A failure of a node's links.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,9 +24,9 @@ enum Failure {
     /// The link to this router is down.
     Link(u8),
     /// This traffic from the router to the node is dropped.
-    Deaf(u8, Dropped),
+    Deaf(u8, BlockedTraffic),
     /// This traffic from the node to the router is dropped.
-    Mute(u8, Dropped),
+    Mute(u8, BlockedTraffic),
     /// All packets from the other nodes are dropped.
     DeafToMembers,
     /// All packets to the other nodes are dropped.
@@ -38,14 +38,14 @@ enum Failure {
 const ALL: &[Failure] = &[
     Failure::Link(1),
     Failure::Link(2),
-    Failure::Deaf(1, Dropped::Everything),
-    Failure::Deaf(2, Dropped::Everything),
-    Failure::Mute(1, Dropped::Everything),
-    Failure::Mute(2, Dropped::Everything),
-    Failure::Deaf(1, Dropped::Bfd),
-    Failure::Mute(2, Dropped::Bfd),
-    Failure::Mute(1, Dropped::Bgp),
-    Failure::Deaf(2, Dropped::Bgp),
+    Failure::Deaf(1, BlockedTraffic::Everything),
+    Failure::Deaf(2, BlockedTraffic::Everything),
+    Failure::Mute(1, BlockedTraffic::Everything),
+    Failure::Mute(2, BlockedTraffic::Everything),
+    Failure::Deaf(1, BlockedTraffic::Bfd),
+    Failure::Mute(2, BlockedTraffic::Bfd),
+    Failure::Mute(1, BlockedTraffic::Bgp),
+    Failure::Deaf(2, BlockedTraffic::Bgp),
     Failure::DeafToMembers,
     Failure::MuteToMembers,
     Failure::WithoutUdp,
@@ -66,23 +66,23 @@ struct Round {
     killed: Option<Killed>,
 }
 
-pub fn by_chance(stage: &mut Stage) -> Result<()> {
+pub fn random_failures(stage: &mut ChaosFixture) -> Result<()> {
     let nodes: Vec<u8> = stage.bed.nodes.keys().copied().collect();
     for _ in 0..stage.rounds {
         let round = Round::choose(&mut stage.rng, &nodes);
-        play(stage, round)?;
+        run_round(stage, round)?;
     }
     Ok(())
 }
 
-fn play(stage: &mut Stage, round: Round) -> Result<()> {
+fn run_round(stage: &mut ChaosFixture, round: Round) -> Result<()> {
     let Round {
         node,
         failure,
         killed,
     } = round;
-    let wait = LONGEST_BEFORE_KILL.mul_f64(stage.rng.random());
-    stage.outage(&round.to_string(), FAILURE, |bed| {
+    let wait = MAX_KILL_DELAY.mul_f64(stage.rng.random());
+    stage.outage(&round.to_string(), FAILURE_DURATION, |bed| {
         failure.begin(bed, node)?;
         std::thread::sleep(wait);
         match killed {
@@ -94,7 +94,7 @@ fn play(stage: &mut Stage, round: Round) -> Result<()> {
             }
         }
     })?;
-    stage.event(|bed| {
+    stage.measure_event(|bed| {
         bed.heal()?;
         match killed {
             None => Ok(()),
@@ -103,7 +103,7 @@ fn play(stage: &mut Stage, round: Round) -> Result<()> {
         }
     })?;
     // The node must own groups again, or its next failure would test nothing.
-    give_back(stage, node)
+    undrain_when_reachable(stage, node)
 }
 
 impl Round {
@@ -128,17 +128,17 @@ impl Round {
 }
 
 impl Failure {
-    fn begin(self, bed: &mut Bed, node: u8) -> Result<()> {
+    fn begin(self, bed: &mut ChaosLab, node: u8) -> Result<()> {
         match self {
             Self::Link(router) => bed.set_router_link(router, node, false)?,
             Self::Deaf(router, dropped) => {
-                firewall::build(&bed.node(node)?.namespace, &format!("r{router}"), dropped)?;
+                firewall::block(&bed.node(node)?.namespace, &format!("r{router}"), dropped)?;
             }
             Self::Mute(router, dropped) => {
-                firewall::build(&bed.router(router).namespace, &format!("n{node}"), dropped)?;
+                firewall::block(&bed.router(router).namespace, &format!("n{node}"), dropped)?;
             }
-            Self::DeafToMembers => bed.mesh.deafen(node),
-            Self::MuteToMembers => bed.mesh.mute(node),
+            Self::DeafToMembers => bed.mesh.drop_to(node),
+            Self::MuteToMembers => bed.mesh.drop_from(node),
             Self::WithoutUdp => bed.mesh.block_udp(node),
         }
         Ok(())
@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_majority_has_nothing_wrong() {
+    fn random_failures_leave_a_healthy_majority() {
         let mut rng = StdRng::seed_from_u64(1);
         for nodes in [vec![1, 2, 3], vec![1, 2, 3, 4, 5]] {
             for _ in 0..1000 {

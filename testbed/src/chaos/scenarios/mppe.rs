@@ -1,23 +1,23 @@
-//! Sessions with MPPE. A simulated subscriber hangs up, and counts as lost, when it sees clear text, a key that was used
-//! before, or a packet that does not decrypt.
+//! Sessions with MPPE. A simulated subscriber hangs up, and counts as lost, when it sees clear text, a key
+//! that was used before, or a packet that does not decrypt.
 
 use holdfast_lab::cluster::error::Result;
-use holdfast_lab::cluster::fixture::Stage;
-use holdfast_lab::cluster::topology::{Bed, CORE};
+use holdfast_lab::cluster::fixture::ChaosFixture;
+use holdfast_lab::cluster::topology::{CORE, ChaosLab};
 use holdfast_lab::error::expect_that;
 
 use super::kill;
 
-pub fn hand_over_and_kill(stage: &mut Stage) -> Result<()> {
+pub fn hand_over_and_kill(stage: &mut ChaosFixture) -> Result<()> {
     let sessions = stage.bed.node(1)?.sessions()?;
     expect_that(sessions.iter().all(|session| session.mppe), || {
         format!("not all have MPPE: {sessions:?}")
     })?;
     hand_over_idle_client(stage)?;
-    let [before, by_tls_before] = passed(&stage.bed)?;
-    let entry = stage.bystander()?;
-    stage.event(|bed| bed.route_lacs_to("add", entry))?;
-    let [after, by_tls] = passed(&stage.bed)?;
+    let [before, by_tls_before] = inter_node_packets(&stage.bed)?;
+    let entry = stage.least_loaded_follower()?;
+    stage.measure_event(|bed| bed.route_lacs_to("add", entry))?;
+    let [after, by_tls] = inter_node_packets(&stage.bed)?;
     stage.bed.route_lacs_to("del", entry)?;
     expect_that(after - before > by_tls - by_tls_before, || {
         "the members sent each other no packet by UDP".to_owned()
@@ -26,7 +26,7 @@ pub fn hand_over_and_kill(stage: &mut Stage) -> Result<()> {
 }
 
 /// Hands the real client's idle session over five times.
-fn hand_over_idle_client(stage: &mut Stage) -> Result<()> {
+fn hand_over_idle_client(stage: &mut ChaosFixture) -> Result<()> {
     let Ok(address) = stage.real_client().map(|client| client.address().to_string()) else {
         stage.note("no real client, so no idle session".to_owned());
         return Ok(());
@@ -37,8 +37,8 @@ fn hand_over_idle_client(stage: &mut Stage) -> Result<()> {
             .iter()
             .find(|session| session.address.as_ref() == Some(&address));
         let owner = session.map_or(0, |session| session.owner.get() as u8);
-        super::restart::order(&mut stage.bed, "drain", owner, |groups| groups == 0)?;
-        super::restart::order(&mut stage.bed, "undrain", owner, |groups| groups > 0)?;
+        super::restart::move_groups(&mut stage.bed, "drain", owner, |groups| groups == 0)?;
+        super::restart::move_groups(&mut stage.bed, "undrain", owner, |groups| groups > 0)?;
     }
     let client = stage.real_client()?;
     client.expect_undisturbed()?;
@@ -52,15 +52,15 @@ fn hand_over_idle_client(stage: &mut Stage) -> Result<()> {
 }
 
 /// All LACs reach one node, whose UDP to the other members is then blocked.
-pub fn without_udp(stage: &mut Stage) -> Result<()> {
-    let victim = stage.bystander()?;
-    stage.event(|bed| bed.route_lacs_to("add", victim))?;
-    let [passed_before, by_tls_before] = passed(&stage.bed)?;
-    stage.event(|bed| {
+pub fn without_udp(stage: &mut ChaosFixture) -> Result<()> {
+    let victim = stage.least_loaded_follower()?;
+    stage.measure_event(|bed| bed.route_lacs_to("add", victim))?;
+    let [passed_before, by_tls_before] = inter_node_packets(&stage.bed)?;
+    stage.measure_event(|bed| {
         bed.mesh.block_udp(victim);
         Ok(())
     })?;
-    let [passed, by_tls] = passed(&stage.bed)?;
+    let [passed, by_tls] = inter_node_packets(&stage.bed)?;
     let (passed, by_tls) = (passed - passed_before, by_tls - by_tls_before);
     stage.note(format!("{passed} packets were passed, {by_tls} of them over TLS"));
     expect_that(by_tls > 0, || {
@@ -71,8 +71,8 @@ pub fn without_udp(stage: &mut Stage) -> Result<()> {
     stage.restore()
 }
 
-fn passed(bed: &Bed) -> Result<[u64; 2]> {
-    let counted = |name: &str| bed.counted(|counter| counter.contains(name));
+fn inter_node_packets(bed: &ChaosLab) -> Result<[u64; 2]> {
+    let counted = |name: &str| bed.sum_counters(|counter| counter.contains(name));
     Ok([
         counted("shard_passed_on_total")?,
         counted("shard_passed_by_tls_total")?,

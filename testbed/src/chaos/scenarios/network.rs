@@ -5,69 +5,69 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use holdfast_lab::cluster::error::{Error, Result};
-use holdfast_lab::cluster::fixture::Stage;
+use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::node::Member;
-use holdfast_lab::cluster::process_faults::Ailment;
-use holdfast_lab::cluster::topology::Bed;
+use holdfast_lab::cluster::process_faults::ProcessFault;
+use holdfast_lab::cluster::topology::ChaosLab;
 use holdfast_lab::load_generator::Impairment;
 
-use super::restart::order;
+use super::restart::move_groups;
 
 const PARTITION: Duration = Duration::from_secs(30);
 /// Longer than any LAC waits for an answer.
-const NO_WAY: Duration = Duration::from_secs(90);
+const NO_ROUTE_DURATION: Duration = Duration::from_secs(90);
 /// Shorter than a LAC's timeout, because no node can answer during this time.
-const ALL_WITHOUT_WAY: Duration = Duration::from_secs(8);
+const ALL_NO_ROUTE_DURATION: Duration = Duration::from_secs(8);
 /// How long a node may take to report that its reachability is restored.
-const WAY_BACK_LIMIT: Duration = Duration::from_secs(20);
-const POLL: Duration = Duration::from_millis(50);
+const REACHABILITY_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Duration of each fault in a scenario with two phases.
-const HALF: Duration = Duration::from_secs(15);
+const PHASE_DURATION: Duration = Duration::from_secs(15);
 /// Applied independently to each direction between the nodes.
-const BAD: Impairment = Impairment {
+const LOSSY_LINK: Impairment = Impairment {
     loss: 5.0,
     duplication: 5.0,
     reordering: 5.0,
     delay_ms: 20,
 };
 
-pub fn partition_owner(stage: &mut Stage) -> Result<()> {
+pub fn partition_owner(stage: &mut ChaosFixture) -> Result<()> {
     let victim = stage.owner()?;
     partition(stage, victim)
 }
 
-pub fn partition_leader(stage: &mut Stage) -> Result<()> {
+pub fn partition_leader(stage: &mut ChaosFixture) -> Result<()> {
     let victim = stage.leader()?;
     partition(stage, victim)
 }
 
 /// Partitions a node from the other members. It still reaches the LACs and the core.
-fn partition(stage: &mut Stage, victim: u8) -> Result<()> {
+fn partition(stage: &mut ChaosFixture, victim: u8) -> Result<()> {
     stage.note(format!("node {victim}"));
-    stage.event_for(PARTITION, |bed| {
-        bed.mesh.mute(victim);
-        bed.mesh.deafen(victim);
+    stage.measure_event_for(PARTITION, |bed| {
+        bed.mesh.drop_from(victim);
+        bed.mesh.drop_to(victim);
         Ok(())
     })?;
-    stage.event(|bed| {
+    stage.measure_event(|bed| {
         bed.mesh.heal();
         Ok(())
     })?;
     stage.restore()
 }
 
-pub fn one_way(stage: &mut Stage) -> Result<()> {
+pub fn one_way(stage: &mut ChaosFixture) -> Result<()> {
     for deaf in [true, false] {
         let victim = stage.owner()?;
-        stage.event_for(HALF, |bed| {
+        stage.measure_event_for(PHASE_DURATION, |bed| {
             if deaf {
-                bed.mesh.deafen(victim);
+                bed.mesh.drop_to(victim);
             } else {
-                bed.mesh.mute(victim);
+                bed.mesh.drop_from(victim);
             }
             Ok(())
         })?;
-        stage.event(|bed| {
+        stage.measure_event(|bed| {
             bed.mesh.heal();
             Ok(())
         })?;
@@ -77,28 +77,28 @@ pub fn one_way(stage: &mut Stage) -> Result<()> {
 }
 
 /// Blocks UDP between the leader and the other nodes. The leader must keep working over TCP.
-pub fn without_udp(stage: &mut Stage) -> Result<()> {
+pub fn without_udp(stage: &mut ChaosFixture) -> Result<()> {
     let victim = stage.leader()?;
     stage.note(format!("node {victim}"));
-    let before = owned(&stage.bed)?;
-    stage.event_for(PARTITION, |bed| {
+    let before = groups_by_node(&stage.bed)?;
+    stage.measure_event_for(PARTITION, |bed| {
         bed.mesh.block_udp(victim);
         Ok(())
     })?;
-    let after = owned(&stage.bed)?;
+    let after = groups_by_node(&stage.bed)?;
     if after != before {
-        stage.breach(format!(
+        stage.violation(format!(
             "TCP passes, and groups moved: {before:?}, then {after:?}"
         ));
     }
-    let warnings = stage.bed.view()?.warnings;
+    let warnings = stage.bed.cluster_view()?.warnings;
     if !warnings
         .iter()
         .any(|warning| warning.starts_with("no UDP arrives"))
     {
-        stage.breach(format!("cluster status does not say so: {warnings:?}"));
+        stage.violation(format!("cluster status does not say so: {warnings:?}"));
     }
-    stage.event(|bed| {
+    stage.measure_event(|bed| {
         bed.mesh.heal();
         Ok(())
     })?;
@@ -106,41 +106,41 @@ pub fn without_udp(stage: &mut Stage) -> Result<()> {
 }
 
 /// Each router loses its link to a different node.
-pub fn routers_differ(stage: &mut Stage) -> Result<()> {
+pub fn routers_differ(stage: &mut ChaosFixture) -> Result<()> {
     let ids: Vec<u8> = stage.bed.nodes.keys().copied().collect();
     let [first, second, ..] = ids[..] else {
         return Err(Error::Unmet("routers-differ needs two nodes".into()));
     };
     let set = |up| {
-        move |bed: &mut Bed| {
+        move |bed: &mut ChaosLab| {
             bed.set_router_link(1, first, up)?;
             bed.set_router_link(2, second, up)
         }
     };
-    stage.event_for(HALF, set(false))?;
-    stage.event(set(true))?;
+    stage.measure_event_for(PHASE_DURATION, set(false))?;
+    stage.measure_event(set(true))?;
     stage.restore()
 }
 
 /// A node that cannot reach the LACs must give up its tunnels. Tests the owner of the most groups, then the
 /// leader, then all nodes at once.
-pub fn no_way_to_lacs(stage: &mut Stage) -> Result<()> {
+pub fn no_route_to_lacs(stage: &mut ChaosFixture) -> Result<()> {
     let victim = stage.owner()?;
-    without_way(stage, victim, NO_WAY)?;
+    without_lac_route(stage, victim, NO_ROUTE_DURATION)?;
     let victim = stage.leader()?;
-    without_way(stage, victim, HALF)?;
-    let before = owned(&stage.bed)?;
+    without_lac_route(stage, victim, PHASE_DURATION)?;
+    let before = groups_by_node(&stage.bed)?;
     let all: Vec<u8> = before.keys().copied().collect();
-    stage.event_for(ALL_WITHOUT_WAY, set_ways(&all, false))?;
-    let view = stage.bed.view()?;
+    stage.measure_event_for(ALL_NO_ROUTE_DURATION, set_lac_routes(&all, false))?;
+    let view = stage.bed.cluster_view()?;
     if !view.nodes.iter().all(|member| member.no_way_to_lacs) {
-        stage.breach(format!("all nodes are without a way to the LACs: {view:?}"));
+        stage.violation(format!("all nodes are without a way to the LACs: {view:?}"));
     }
-    stage.event(set_ways(&all, true))?;
+    stage.measure_event(set_lac_routes(&all, true))?;
     stage.restore()?;
-    let after = owned(&stage.bed)?;
+    let after = groups_by_node(&stage.bed)?;
     if after != before {
-        stage.breach(format!(
+        stage.violation(format!(
             "nobody had a way to the LACs, and groups moved: {before:?}, then {after:?}"
         ));
     }
@@ -148,32 +148,32 @@ pub fn no_way_to_lacs(stage: &mut Stage) -> Result<()> {
 }
 
 /// Checks that a node without a route to the LACs loses its groups, and gets them back only after an undrain.
-fn without_way(stage: &mut Stage, victim: u8, time: Duration) -> Result<()> {
+fn without_lac_route(stage: &mut ChaosFixture, victim: u8, time: Duration) -> Result<()> {
     stage.note(format!("node {victim}"));
-    stage.event_for(time, set_ways(&[victim], false))?;
+    stage.measure_event_for(time, set_lac_routes(&[victim], false))?;
     let without = member(&stage.bed, victim)?;
     if !without.no_way_to_lacs || without.groups > 0 {
-        stage.breach(format!("without a way to the LACs: {without:?}"));
+        stage.violation(format!("without a way to the LACs: {without:?}"));
     }
-    stage.event(set_ways(&[victim], true))?;
-    let deadline = Instant::now() + WAY_BACK_LIMIT;
+    stage.measure_event(set_lac_routes(&[victim], true))?;
+    let deadline = Instant::now() + REACHABILITY_TIMEOUT;
     while member(&stage.bed, victim)?.no_way_to_lacs && Instant::now() < deadline {
-        std::thread::sleep(POLL);
+        std::thread::sleep(POLL_INTERVAL);
     }
     let back = member(&stage.bed, victim)?;
     if back.no_way_to_lacs || back.groups > 0 {
-        stage.breach(format!("with its way back, and no order given: {back:?}"));
+        stage.violation(format!("with its way back, and no order given: {back:?}"));
     }
     stage.restore()?;
-    stage.event(|bed| order(bed, "undrain", victim, |groups| groups > 0))?;
+    stage.measure_event(|bed| move_groups(bed, "undrain", victim, |groups| groups > 0))?;
     stage.restore()
 }
 
 /// Returns an action that removes or restores these nodes' routes to the LACs. The core stays reachable and
 /// announces a default route.
-fn set_ways(nodes: &[u8], up: bool) -> impl FnOnce(&mut Bed) -> Result<()> {
-    move |bed: &mut Bed| {
-        bed.set_link_of_routers(up)?;
+fn set_lac_routes(nodes: &[u8], up: bool) -> impl FnOnce(&mut ChaosLab) -> Result<()> {
+    move |bed: &mut ChaosLab| {
+        bed.set_inter_router_link(up)?;
         nodes
             .iter()
             .try_for_each(|node| bed.set_router_link(1, *node, up))
@@ -181,51 +181,57 @@ fn set_ways(nodes: &[u8], up: bool) -> impl FnOnce(&mut Bed) -> Result<()> {
 }
 
 /// How many groups each node owns.
-pub(super) fn owned(bed: &Bed) -> Result<BTreeMap<u8, u32>> {
-    let nodes = bed.view()?.nodes.into_iter();
+pub(super) fn groups_by_node(bed: &ChaosLab) -> Result<BTreeMap<u8, u32>> {
+    let nodes = bed.cluster_view()?.nodes.into_iter();
     Ok(nodes.map(|member| (member.id, member.groups)).collect())
 }
 
 /// Returns a node's entry in the cluster status.
-pub(super) fn member(bed: &Bed, id: u8) -> Result<Member> {
-    let found = bed.view()?.nodes.into_iter().find(|member| member.id == id);
+pub(super) fn member(bed: &ChaosLab, id: u8) -> Result<Member> {
+    let found = bed
+        .cluster_view()?
+        .nodes
+        .into_iter()
+        .find(|member| member.id == id);
     found.ok_or_else(|| Error::Unmet(format!("cluster status does not name node {id}")))
 }
 
 /// A node returns, and the routers rehash half of all flows. No group may change its owner.
-pub fn ecmp_return(stage: &mut Stage) -> Result<()> {
-    let victim = stage.bystander()?;
+pub fn ecmp_return(stage: &mut ChaosFixture) -> Result<()> {
+    let victim = stage.least_loaded_follower()?;
     stage.bed.node(victim)?.terminate()?;
     stage.bed.wait_routes()?;
-    let before = stage.bed.view()?;
-    stage.event(|bed| {
+    let before = stage.bed.cluster_view()?;
+    stage.measure_event(|bed| {
         bed.node(victim)?.start()?;
         bed.wait_routes()
     })?;
-    let after = stage.bed.view()?;
+    let after = stage.bed.cluster_view()?;
     for member in &after.nodes {
         let had = before.nodes.iter().find(|other| other.id == member.id);
         if had.is_some_and(|had| had.groups != member.groups) {
-            stage.breach(format!("ownership moved to or from node {}", member.id));
+            stage.violation(format!("ownership moved to or from node {}", member.id));
         }
     }
     stage.restore()
 }
 
-pub fn lossy(stage: &mut Stage) -> Result<()> {
-    stage.event_for(HALF, |bed| {
-        bed.mesh.impair_all(BAD);
+pub fn lossy(stage: &mut ChaosFixture) -> Result<()> {
+    stage.measure_event_for(PHASE_DURATION, |bed| {
+        bed.mesh.impair_all(LOSSY_LINK);
         Ok(())
     })?;
     let victim = stage.owner()?;
-    stage.event(|bed| bed.node(victim)?.kill())?;
+    stage.measure_event(|bed| bed.node(victim)?.kill())?;
     stage.restore()
 }
 
-pub fn slow_disk(stage: &mut Stage) -> Result<()> {
-    for victim in [stage.leader()?, stage.bystander()?] {
-        stage.event_for(HALF, |bed| bed.node(victim)?.inflict(Ailment::SlowDisk))?;
-        stage.event(|bed| bed.node(victim)?.cure())?;
+pub fn slow_disk(stage: &mut ChaosFixture) -> Result<()> {
+    for victim in [stage.leader()?, stage.least_loaded_follower()?] {
+        stage.measure_event_for(PHASE_DURATION, |bed| {
+            bed.node(victim)?.inject_fault(ProcessFault::SlowDisk)
+        })?;
+        stage.measure_event(|bed| bed.node(victim)?.clear_faults())?;
         stage.restore()?;
     }
     Ok(())

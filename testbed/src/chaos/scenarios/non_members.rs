@@ -6,62 +6,64 @@ use std::net::{IpAddr, SocketAddr, TcpStream, UdpSocket};
 use std::time::Duration;
 
 use holdfast_lab::cluster::error::Result;
-use holdfast_lab::cluster::fixture::Stage;
+use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::mesh;
-use holdfast_lab::cluster::topology::Bed;
+use holdfast_lab::cluster::topology::ChaosLab;
 use rand::RngExt;
 
 use super::super::intruder::Intruder;
 
 /// A node ID that no member has.
-const STRANGER: u8 = 99;
+const FOREIGN_NODE_ID: u8 = 99;
 /// How long the foreign node keeps trying to connect.
-const PERSISTENCE: Duration = Duration::from_secs(5);
+const FOREIGN_NODE_RUNTIME: Duration = Duration::from_secs(5);
 /// Number of datagrams, and of connections, with random data per node.
 const GARBAGE: u32 = 200;
 const LONGEST_GARBAGE: usize = 1200;
-const CONNECT_LIMIT: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Starts a node of another cluster, with an unused ID and then with a member's ID. Then connects with that
 /// cluster's certificates and with none, and finally sends random data.
-pub fn knock(stage: &mut Stage) -> Result<()> {
+pub fn connect_non_members(stage: &mut ChaosFixture) -> Result<()> {
     let victim = stage.owner()?;
     let seed: u64 = stage.rng.random();
-    let mut intruders = vec![Intruder::naked()?];
-    for number in [STRANGER, victim] {
+    let mut intruders = vec![Intruder::without_certificate()?];
+    for number in [FOREIGN_NODE_ID, victim] {
         let mut folder = None;
-        stage.event(|bed| {
-            folder = Some(bed.invite_stranger(number)?);
+        stage.measure_event(|bed| {
+            folder = Some(bed.start_foreign_node(number)?);
             Ok(())
         })?;
-        std::thread::sleep(PERSISTENCE);
-        stage.bed.dismiss_stranger();
+        std::thread::sleep(FOREIGN_NODE_RUNTIME);
+        stage.bed.stop_foreign_node();
         if let Some(folder) = folder {
-            intruders.push(Intruder::foreign(&folder, number)?);
+            intruders.push(Intruder::with_foreign_certificate(&folder, number)?);
         }
     }
-    let members: Vec<SocketAddr> = stage.bed.nodes.keys().map(|id| door(*id)).collect();
+    let members: Vec<SocketAddr> = stage.bed.nodes.keys().map(|id| cluster_address(*id)).collect();
     let before = refusals(&stage.bed)?;
     let mut let_in = 0;
-    stage.event(|bed| {
-        bed.beside(|| {
+    stage.measure_event(|bed| {
+        bed.run_as_outsider(|| {
             for intruder in &intruders {
                 for member in &members {
-                    let_in += u32::from(intruder.enter(*member)?);
+                    let_in += u32::from(intruder.try_connect(*member)?);
                 }
             }
             Ok(())
         })
     })?;
     let intrusions = refusals(&stage.bed)? - before;
-    stage.event(|bed| bed.beside(|| members.iter().try_for_each(|member| shout(*member, seed))))?;
+    stage.measure_event(|bed| {
+        bed.run_as_outsider(|| members.iter().try_for_each(|member| send_garbage(*member, seed)))
+    })?;
     let noise = refusals(&stage.bed)? - before - intrusions;
     let tried = intruders.len() * members.len();
     if let_in > 0 {
-        stage.breach(format!("{let_in} of {tried} intruders were answered"));
+        stage.violation(format!("{let_in} of {tried} intruders were answered"));
     }
     if intrusions < tried as u64 || noise < u64::from(GARBAGE) {
-        stage.breach("not everything was counted".into());
+        stage.violation("not everything was counted".into());
     }
     stage.note(format!(
         "{tried} intruders, {intrusions} refusals counted; {noise} for noise"
@@ -69,17 +71,17 @@ pub fn knock(stage: &mut Stage) -> Result<()> {
     stage.restore()
 }
 
-fn door(node: u8) -> SocketAddr {
+fn cluster_address(node: u8) -> SocketAddr {
     SocketAddr::new(IpAddr::V4(mesh::address(node)), mesh::PORT)
 }
 
 /// Sums the nodes' counters of refused cluster connections and datagrams.
-fn refusals(bed: &Bed) -> Result<u64> {
-    bed.counted(|name| name.starts_with("peers_") && name.contains("_refused"))
+fn refusals(bed: &ChaosLab) -> Result<u64> {
+    bed.sum_counters(|name| name.starts_with("peers_") && name.contains("_refused"))
 }
 
 /// Sends random bytes to a node's UDP and TCP cluster ports.
-fn shout(member: SocketAddr, seed: u64) -> io::Result<()> {
+fn send_garbage(member: SocketAddr, seed: u64) -> io::Result<()> {
     use rand::{Rng, SeedableRng};
     let mut rng = rand::rngs::StdRng::seed_from_u64(seed);
     let socket = UdpSocket::bind("0.0.0.0:0")?;
@@ -88,7 +90,7 @@ fn shout(member: SocketAddr, seed: u64) -> io::Result<()> {
         rng.fill_bytes(&mut octets);
         // Errors are expected: the node may drop datagrams and close connections.
         let _ = socket.send_to(&octets, member);
-        if let Ok(mut stream) = TcpStream::connect_timeout(&member, CONNECT_LIMIT) {
+        if let Ok(mut stream) = TcpStream::connect_timeout(&member, CONNECT_TIMEOUT) {
             let _ = stream.write_all(&octets);
         }
     }

@@ -12,26 +12,26 @@ use std::time::{Duration, Instant};
 
 use holdfast_lab::cluster::error::{Error, Result};
 use holdfast_lab::cluster::features::radius::name_of;
-use holdfast_lab::cluster::fixture::Stage;
-use holdfast_lab::cluster::standing_checks::is_of_canary;
+use holdfast_lab::cluster::fixture::ChaosFixture;
+use holdfast_lab::cluster::standing_checks::is_canary_tunnel;
 use holdfast_lab::load_generator::SessionState;
 use holdfast_lab::node_api;
 
-use record_checks::Living;
+use record_checks::OnlineUsers;
 
-pub use coa::orders;
-pub use database::takeovers;
+pub use coa::coa_and_disconnect;
+pub use database::failovers;
 pub use kills::kills;
 
 /// Longer than the interim interval plus its jitter.
-const LIMIT: Duration = Duration::from_secs(100);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(100);
 /// How long accounting records may take to reach the server after a fault. A lost record is retransmitted
 /// within seconds.
-const REPORTED_LIMIT: Duration = Duration::from_secs(30);
-const POLL: Duration = Duration::from_millis(10);
+const ACCOUNTING_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Returns the subscribers that are online according to the simulator.
-fn living(stage: &mut Stage) -> Result<Living> {
+fn online_users(stage: &mut ChaosFixture) -> Result<OnlineUsers> {
     let sessions = stage.simulator.sessions()?;
     let open = sessions
         .into_iter()
@@ -43,16 +43,16 @@ fn living(stage: &mut Stage) -> Result<Living> {
 
 /// Waits until the accounting records and all session tables agree with the subscribers, then checks the
 /// records for consistency.
-pub(super) fn judge(stage: &mut Stage, when: &str) -> Result<()> {
-    let deadline = Instant::now() + REPORTED_LIMIT;
+pub(super) fn check_accounting(stage: &mut ChaosFixture, when: &str) -> Result<()> {
+    let deadline = Instant::now() + ACCOUNTING_TIMEOUT;
     let mut found = loop {
         let found = differences(stage)?;
         if found.is_empty() || Instant::now() > deadline {
             break found;
         }
-        std::thread::sleep(POLL * 20);
+        std::thread::sleep(POLL_INTERVAL * 20);
     };
-    found.extend(record_checks::faults(&of_subscribers(stage)?));
+    found.extend(record_checks::inconsistencies(&subscriber_records(stage)?));
     let told = stage.bed.radius()?.accounting();
     let on = told
         .iter()
@@ -64,24 +64,30 @@ pub(super) fn judge(stage: &mut Stage, when: &str) -> Result<()> {
         ));
     }
     for what in found {
-        stage.breach(format!("{when}: {what}"));
+        stage.violation(format!("{when}: {what}"));
     }
     Ok(())
 }
 
 /// How the server's records and the nodes' tables differ from what the subscribers see.
-pub(super) fn differences(stage: &mut Stage) -> Result<Vec<String>> {
-    let living = living(stage)?;
+pub(super) fn differences(stage: &mut ChaosFixture) -> Result<Vec<String>> {
+    let living = online_users(stage)?;
     Ok([
-        record_checks::missing(&of_subscribers(stage)?, &living),
-        in_tables(stage, &living)?,
+        record_checks::missing(&subscriber_records(stage)?, &living),
+        table_differences(stage, &living)?,
     ]
     .concat())
 }
 
 /// The Acct-Session-Ids of these subscribers' sessions that have no Stop yet.
-pub(super) fn open_sessions_of(stage: &Stage, subscribers: std::ops::Range<u32>) -> Result<Vec<String>> {
-    let (names, mut records) = (Vec::from_iter(subscribers.map(name_of)), of_subscribers(stage)?);
+pub(super) fn open_sessions_of(
+    stage: &ChaosFixture,
+    subscribers: std::ops::Range<u32>,
+) -> Result<Vec<String>> {
+    let (names, mut records) = (
+        Vec::from_iter(subscribers.map(name_of)),
+        subscriber_records(stage)?,
+    );
     records.retain(|record| names.contains(&record["User-Name"]));
     Ok(record_checks::open(&records)
         .into_iter()
@@ -90,8 +96,8 @@ pub(super) fn open_sessions_of(stage: &Stage, subscribers: std::ops::Range<u32>)
 }
 
 /// The Unix time up to which each of these sessions is billed.
-pub(super) fn billed_ends(stage: &Stage, sessions: &[String]) -> Result<Vec<i64>> {
-    let records = of_subscribers(stage)?;
+pub(super) fn billed_ends(stage: &ChaosFixture, sessions: &[String]) -> Result<Vec<i64>> {
+    let records = subscriber_records(stage)?;
     Ok(sessions
         .iter()
         .filter_map(|id| record_checks::billed_end(&records, id)?.try_into().ok())
@@ -99,13 +105,13 @@ pub(super) fn billed_ends(stage: &Stage, sessions: &[String]) -> Result<Vec<i64>
 }
 
 /// Lists the differences between each node's session table and the online subscribers.
-fn in_tables(stage: &Stage, living: &Living) -> Result<Vec<String>> {
+fn table_differences(stage: &ChaosFixture, living: &OnlineUsers) -> Result<Vec<String>> {
     let mut wrong = Vec::new();
     for node in stage.bed.nodes.values() {
         let mut sessions = node.sessions()?;
         // A canary that is logging in has no user name yet.
         let mut canaries = node_api::tunnels(&node.socket())?;
-        canaries.retain(is_of_canary);
+        canaries.retain(is_canary_tunnel);
         sessions.retain(|session| {
             canaries
                 .iter()
@@ -133,22 +139,26 @@ fn in_tables(stage: &Stage, living: &Living) -> Result<Vec<String>> {
 }
 
 /// Returns the accounting records of the scenario's subscribers.
-fn of_subscribers(stage: &Stage) -> Result<Vec<record_checks::Record>> {
+fn subscriber_records(stage: &ChaosFixture) -> Result<Vec<record_checks::Record>> {
     let mut records = stage.bed.radius()?.accounting();
     records.retain(|record| record.get("User-Name").is_some_and(|user| user.starts_with('r')));
     Ok(records)
 }
 
-fn until(stage: &mut Stage, what: &str, holds: impl Fn(&Stage) -> Result<bool>) -> Result<()> {
-    let deadline = Instant::now() + LIMIT;
+fn wait_until(
+    stage: &mut ChaosFixture,
+    what: &str,
+    holds: impl Fn(&ChaosFixture) -> Result<bool>,
+) -> Result<()> {
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     while !holds(stage)? {
         if Instant::now() > deadline {
             return Err(Error::Unmet(format!(
                 "{what}: waited for in vain for {} s",
-                LIMIT.as_secs()
+                WAIT_TIMEOUT.as_secs()
             )));
         }
-        std::thread::sleep(POLL);
+        std::thread::sleep(POLL_INTERVAL);
     }
     Ok(())
 }

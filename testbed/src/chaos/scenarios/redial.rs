@@ -4,9 +4,9 @@
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use holdfast_host::command::own_program;
+use holdfast_host::command::current_executable;
 use holdfast_lab::cluster::error::{Error, Result};
-use holdfast_lab::cluster::fixture::Stage;
+use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::load_generator::{Command, Plan, Report, Simulator, UNANSWERED};
 
 use super::sick::recover;
@@ -18,35 +18,35 @@ const WAVES: usize = 3;
 const LACS: u16 = 1_000;
 const FIRST_LAC: Ipv4Addr = Ipv4Addr::new(10, 10, 4, 1);
 /// Allows several dial attempts, each of which a LAC gives up after 31 s.
-const DIALLED: Duration = Duration::from_secs(300);
-const CLOSED: Duration = Duration::from_secs(60);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(300);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Checks that no tunnel is refused because of an ID in hold-down, and that existing sessions are
 /// undisturbed.
-pub fn waves(stage: &mut Stage) -> Result<()> {
+pub fn waves(stage: &mut ChaosFixture) -> Result<()> {
     for number in 1..=WAVES {
         // A node without a free ID does not answer.
         if let redialled @ 1.. = wave(stage, number, TUNNELS)? {
-            stage.breach(format!("in wave {number}, {redialled} tunnels got no answer"));
+            stage.violation(format!("in wave {number}, {redialled} tunnels got no answer"));
         }
     }
     recover(stage)
 }
 
 /// The nodes stay announced, and keep answering the HELLOs of the established tunnels.
-pub fn storm(stage: &mut Stage) -> Result<()> {
+pub fn storm(stage: &mut ChaosFixture) -> Result<()> {
     let log_ends = stage.bed.log_ends();
     wave(stage, 1, STORM_TUNNELS)?;
     for withdrawal in stage.bed.withdrawals(log_ends) {
-        stage.breach(withdrawal);
+        stage.violation(withdrawal);
     }
     recover(stage)
 }
 
 /// Returns how many tunnels were dialled again because their LAC had given up.
-fn wave(stage: &mut Stage, number: usize, tunnels: u32) -> Result<u64> {
+fn wave(stage: &mut ChaosFixture, number: usize, tunnels: u32) -> Result<u64> {
     // Stop the fast pings: 20,000 per second would use the CPU time that the waves need.
-    stage.simulator.ask(&Command::Ping {
+    stage.simulator.request(&Command::Ping {
         interval_ms: 1_000,
         host: None,
         fast_sessions: 0,
@@ -62,17 +62,17 @@ fn wave(stage: &mut Stage, number: usize, tunnels: u32) -> Result<u64> {
         ..stage.bed.plan()
     };
     let [relayed, takeovers] = ["relays_sent_total", "takeovers_total"]
-        .map(|counter| move |stage: &Stage| stage.bed.counted(|name| name == counter));
+        .map(|counter| move |stage: &ChaosFixture| stage.bed.sum_counters(|name| name == counter));
     // Rebalance, so that waves are comparable even after a failover.
     let node = stage.bed.nodes.values().next().expect("there are three");
-    node.ask(&["cluster", "rebalance"])?;
+    node.run_cli(&["cluster", "rebalance"])?;
     let before = (relayed(stage)?, takeovers(stage)?);
     // Each wave uses a new simulator with the same addresses. A reused one would still be busy with its
     // closed tunnels.
-    let mut lacs = Simulator::spawn_by(stage.bed.lac.command(own_program()), &plan)?;
+    let mut lacs = Simulator::spawn_by(stage.bed.lac.command(current_executable()), &plan)?;
     let begun = Instant::now();
     // The number that connect before their LAC times out depends on the machine's speed, so redial the rest.
-    let report = watch_until(stage, "all tunnels are up", DIALLED, || {
+    let report = watch_until(stage, "all tunnels are up", DIAL_TIMEOUT, || {
         lacs.dial(tunnels, None)?;
         let report = lacs.report()?;
         Ok((report.sessions_open >= u64::from(tunnels), report))
@@ -80,17 +80,17 @@ fn wave(stage: &mut Stage, number: usize, tunnels: u32) -> Result<u64> {
     let redialled = report.failures.get(UNANSWERED).copied().unwrap_or(0);
     let took = begun.elapsed().as_secs_f64();
     // Count tunnels that the session table rejected or that were lost, and calls that failed.
-    let refused = stage.bed.counted(|name| name == "tunnels_not_born_total")? + report.sessions_failed
+    let refused = stage.bed.sum_counters(|name| name == "tunnels_not_born_total")? + report.sessions_failed
         - redialled
         + report.tunnels_lost;
     if refused > 0 {
-        stage.breach(format!(
+        stage.violation(format!(
             "until wave {number} {refused} tunnels were refused or lost: {:?}",
             report.failures
         ));
     }
-    lacs.ask(&Command::Close)?;
-    watch_until(stage, "all tunnels are closed", CLOSED, || {
+    lacs.request(&Command::Close)?;
+    watch_until(stage, "all tunnels are closed", CLOSE_TIMEOUT, || {
         let report = lacs.report()?;
         Ok((report.tunnels_open == 0, report))
     })?;
@@ -106,14 +106,14 @@ fn wave(stage: &mut Stage, number: usize, tunnels: u32) -> Result<u64> {
 
 /// Repeatedly measures the HELLO response time of the established tunnels, until `poll` returns true.
 fn watch_until(
-    stage: &mut Stage,
+    stage: &mut ChaosFixture,
     what: &str,
     limit: Duration,
     mut poll: impl FnMut() -> Result<(bool, Report)>,
 ) -> Result<Report> {
     let (deadline, mut longest) = (Instant::now() + limit, 0.0);
     loop {
-        stage.simulator.ask(&Command::Mark)?;
+        stage.simulator.request(&Command::Mark)?;
         let gaps = stage.observe(Duration::from_millis(500), limit)?.control_gaps_ms;
         longest = gaps.into_iter().flatten().fold(longest, f64::max);
         let (is_done, report) = poll()?;

@@ -3,32 +3,32 @@
 use std::time::{Duration, Instant};
 
 use holdfast_lab::cluster::error::{Error, Result};
-use holdfast_lab::cluster::fixture::Stage;
+use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::node::Node;
-use holdfast_lab::cluster::topology::Bed;
+use holdfast_lab::cluster::topology::ChaosLab;
 use nix::sys::signal::Signal;
 use rand::RngExt;
 
 /// Calls per second.
 pub(super) const CALL_RATE: f64 = 40.0;
 /// Timeout for a drain or undrain.
-const ORDER_LIMIT: Duration = Duration::from_secs(20);
-const POLL: Duration = Duration::from_millis(20);
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum time for which all nodes are down.
-const LONGEST_DARK: Duration = Duration::from_secs(18);
+const MAX_BLACKOUT: Duration = Duration::from_secs(18);
 
 /// Restarts each node with SIGTERM while calls arrive. In a cluster, no call may fail.
-pub fn rolling(stage: &mut Stage) -> Result<()> {
+pub fn rolling(stage: &mut ChaosFixture) -> Result<()> {
     let nodes: Vec<u8> = stage.bed.nodes.keys().copied().collect();
     let alone = !stage.is_cluster();
     for id in nodes {
-        stage.event_under_load(CALL_RATE, |bed| {
+        stage.measure_event_under_load(CALL_RATE, |bed| {
             let node = bed.node(id)?;
             node.terminate()?;
             if alone { node.start() } else { Ok(()) }
         })?;
         if !alone {
-            stage.event_under_load(CALL_RATE, |bed| bed.node(id)?.start())?;
+            stage.measure_event_under_load(CALL_RATE, |bed| bed.node(id)?.start())?;
         }
         stage.restore()?;
     }
@@ -40,26 +40,26 @@ pub fn rolling(stage: &mut Stage) -> Result<()> {
 
 /// Requests a restart of all nodes at once, as an unattended upgrade would. They must restart one at a time
 /// and get their groups back automatically.
-pub fn together(stage: &mut Stage) -> Result<()> {
+pub fn together(stage: &mut ChaosFixture) -> Result<()> {
     let mut away: Vec<(Instant, Instant)> = Vec::new();
-    stage.event_under_load(CALL_RATE, |bed| {
-        away = all_in_turn(bed)?;
+    stage.measure_event_under_load(CALL_RATE, |bed| {
+        away = restart_all_in_turn(bed)?;
         Ok(())
     })?;
     away.sort();
     if away.windows(2).any(|two| two[1].0 < two[0].1) {
-        stage.breach("two nodes were away at once".into());
+        stage.violation("two nodes were away at once".into());
     }
-    stage.event_under_load(CALL_RATE, |bed| {
-        let deadline = Instant::now() + ORDER_LIMIT;
-        while bed.view()?.nodes.iter().any(|member| member.groups == 0) {
+    stage.measure_event_under_load(CALL_RATE, |bed| {
+        let deadline = Instant::now() + HANDOVER_TIMEOUT;
+        while bed.cluster_view()?.nodes.iter().any(|member| member.groups == 0) {
             if Instant::now() > deadline {
                 return Err(Error::Unmet(format!(
                     "a node did not get its share back: {:?}",
-                    bed.view()?
+                    bed.cluster_view()?
                 )));
             }
-            std::thread::sleep(POLL);
+            std::thread::sleep(POLL_INTERVAL);
         }
         Ok(())
     })?;
@@ -68,7 +68,7 @@ pub fn together(stage: &mut Stage) -> Result<()> {
 }
 
 /// Requests a restart of all nodes at once, and returns when each was down.
-pub(super) fn all_in_turn(bed: &mut Bed) -> Result<Vec<(Instant, Instant)>> {
+pub(super) fn restart_all_in_turn(bed: &mut ChaosLab) -> Result<Vec<(Instant, Instant)>> {
     std::thread::scope(|scope| {
         let nodes = bed.nodes.values_mut();
         let tasks: Vec<_> = nodes.map(|node| scope.spawn(|| restart_in_turn(node))).collect();
@@ -81,7 +81,7 @@ pub(super) fn all_in_turn(bed: &mut Bed) -> Result<Vec<(Instant, Instant)>> {
 
 /// Restarts a node when its turn comes, and returns the start and end of its downtime.
 fn restart_in_turn(node: &mut Node) -> Result<(Instant, Instant)> {
-    node.ask(&["shutdown", "--in-turn"])?;
+    node.run_cli(&["shutdown", "--in-turn"])?;
     let gone = Instant::now();
     node.reap()?;
     node.start()?;
@@ -89,24 +89,28 @@ fn restart_in_turn(node: &mut Node) -> Result<(Instant, Instant)> {
 }
 
 /// Drains, restarts and undrains each node. No call may fail.
-pub fn drain(stage: &mut Stage) -> Result<()> {
+pub fn drain(stage: &mut ChaosFixture) -> Result<()> {
     let nodes: Vec<u8> = stage.bed.nodes.keys().copied().collect();
     for id in nodes {
-        stage.event_under_load(CALL_RATE, |bed| order(bed, "drain", id, |groups| groups == 0))?;
-        let said = stage.bed.node(id)?.unready()?;
+        stage.measure_event_under_load(CALL_RATE, |bed| {
+            move_groups(bed, "drain", id, |groups| groups == 0)
+        })?;
+        let said = stage.bed.node(id)?.unready_reason()?;
         if !said.contains("owns no tunnel groups") {
-            stage.breach(format!("node {id} is drained, and /ready says: {said:?}"));
+            stage.violation(format!("node {id} is drained, and /ready says: {said:?}"));
         }
-        stage.event_under_load(CALL_RATE, |bed| {
+        stage.measure_event_under_load(CALL_RATE, |bed| {
             bed.node(id)?.terminate()?;
             bed.node(id)?.start()
         })?;
         stage.restore()?;
-        stage.event_under_load(CALL_RATE, |bed| order(bed, "undrain", id, |groups| groups > 0))?;
+        stage.measure_event_under_load(CALL_RATE, |bed| {
+            move_groups(bed, "undrain", id, |groups| groups > 0)
+        })?;
         stage.restore()?;
-        let said = stage.bed.node(id)?.unready()?;
+        let said = stage.bed.node(id)?.unready_reason()?;
         if !said.is_empty() {
-            stage.breach(format!("node {id} has its share, and /ready says: {said}"));
+            stage.violation(format!("node {id} has its share, and /ready says: {said}"));
         }
     }
     stage.expect_no_failures()
@@ -114,16 +118,21 @@ pub fn drain(stage: &mut Stage) -> Result<()> {
 
 /// Runs `cluster drain` or `cluster undrain`, and waits until the node's group count satisfies `wanted`.
 /// Retries, because a node whose links have just recovered is refused groups for a few seconds.
-pub(super) fn order(bed: &mut Bed, order: &str, id: u8, wanted: impl Fn(u32) -> bool) -> Result<()> {
-    let deadline = Instant::now() + ORDER_LIMIT;
-    while let Err(error) = bed.node(id)?.ask(&["cluster", order, &id.to_string()]) {
+pub(super) fn move_groups(
+    bed: &mut ChaosLab,
+    order: &str,
+    id: u8,
+    wanted: impl Fn(u32) -> bool,
+) -> Result<()> {
+    let deadline = Instant::now() + HANDOVER_TIMEOUT;
+    while let Err(error) = bed.node(id)?.run_cli(&["cluster", order, &id.to_string()]) {
         if Instant::now() > deadline {
             return Err(error);
         }
-        std::thread::sleep(POLL);
+        std::thread::sleep(POLL_INTERVAL);
     }
     loop {
-        let view = bed.view()?;
+        let view = bed.cluster_view()?;
         let groups = view
             .nodes
             .iter()
@@ -135,19 +144,19 @@ pub(super) fn order(bed: &mut Bed, order: &str, id: u8, wanted: impl Fn(u32) -> 
         if Instant::now() > deadline {
             return Err(Error::Unmet(format!(
                 "{order} {id}: not done within {} s: {view:?}",
-                ORDER_LIMIT.as_secs()
+                HANDOVER_TIMEOUT.as_secs()
             )));
         }
-        std::thread::sleep(POLL);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
 /// Kills all nodes at once, so that only the Raft logs on disk survive.
-pub fn power(stage: &mut Stage) -> Result<()> {
-    let dark = LONGEST_DARK.mul_f64(stage.rng.random_range(0.2..1.0));
+pub fn power(stage: &mut ChaosFixture) -> Result<()> {
+    let dark = MAX_BLACKOUT.mul_f64(stage.rng.random_range(0.2..1.0));
     let sabotage = stage.setting.sabotage;
     stage.note(format!("dark for {:.1} s", dark.as_secs_f64()));
-    stage.event(|bed| {
+    stage.measure_event(|bed| {
         // Send all signals first, so that no node sees another one die.
         for node in bed.nodes.values() {
             node.signal(Signal::SIGKILL)?;

@@ -1,13 +1,14 @@
-//! The quorum is lost for longer than a LAC waits for an acknowledgement, while the LACs keep placing and clearing calls.
+//! The quorum is lost for longer than a LAC waits for an acknowledgement, while the LACs keep placing and
+//! clearing calls.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use holdfast_lab::cluster::error::{Error, Result};
-use holdfast_lab::cluster::fixture::Stage;
+use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::node::Node;
-use holdfast_lab::cluster::process_faults::Ailment;
-use holdfast_lab::cluster::topology::{ANYCAST, Bed, POOL};
+use holdfast_lab::cluster::process_faults::ProcessFault;
+use holdfast_lab::cluster::topology::{ANYCAST, ChaosLab, POOL};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::load_generator::{Command, HangUp};
 
@@ -24,39 +25,39 @@ const FAST_AUDIT: &str = "\n[ppp]\necho_interval = \"2s\"\n";
 const SHORT_ISOLATION: &str = "[cluster]\nisolation_limit = 60\n";
 
 /// A majority is dead for 40 seconds.
-pub fn short(stage: &mut Stage) -> Result<()> {
+pub fn short(stage: &mut ChaosFixture) -> Result<()> {
     reconfigure(stage, |text| text + FAST_AUDIT)?;
-    outage_with_bills(stage, SHORT, kill_majority)?;
+    outage_with_accounting(stage, SHORT, kill_majority)?;
     reconfigure(stage, |text| text.replace(FAST_AUDIT, ""))
 }
 
 /// A majority is dead for five minutes, with the default settings. xl2tpd sends a HELLO every minute.
-pub fn long(stage: &mut Stage) -> Result<()> {
-    outage_with_bills(stage, Duration::from_secs(300), kill_majority)
+pub fn long(stage: &mut ChaosFixture) -> Result<()> {
+    outage_with_accounting(stage, Duration::from_secs(300), kill_majority)
 }
 
 /// No node can write to its disk, and the leader does not change.
-pub fn stalled_disks(stage: &mut Stage) -> Result<()> {
-    outage_with_bills(stage, Duration::from_secs(120), |bed| {
+pub fn stalled_disks(stage: &mut ChaosFixture) -> Result<()> {
+    outage_with_accounting(stage, Duration::from_secs(120), |bed| {
         bed.nodes
             .values()
-            .try_for_each(|node| node.inflict(Ailment::StalledDisk))
+            .try_for_each(|node| node.inject_fault(ProcessFault::StalledDisk))
     })
 }
 
 /// A majority is dead for 40 seconds, in a lab without RADIUS.
-pub fn without_bills(stage: &mut Stage) -> Result<()> {
+pub fn without_accounting(stage: &mut ChaosFixture) -> Result<()> {
     begin(stage, kill_majority)?;
     churn(stage, SHORT)?;
     end(stage)
 }
 
 /// The LACs' router alternates between a partitioned node and the working majority, which the core prefers.
-pub fn flapping(stage: &mut Stage) -> Result<()> {
+pub fn flapping(stage: &mut ChaosFixture) -> Result<()> {
     let victim = stage.owner()?;
-    stage.simulator.ask(&Command::Mark)?;
-    stage.bed.mesh.mute(victim);
-    stage.bed.mesh.deafen(victim);
+    stage.simulator.request(&Command::Mark)?;
+    stage.bed.mesh.drop_from(victim);
+    stage.bed.mesh.drop_to(victim);
     wait_for_problem(stage, victim, "riding_through")?;
     for verb in ["add", "del"].repeat(5) {
         stage.bed.route_lacs_to(verb, victim)?;
@@ -69,7 +70,7 @@ pub fn flapping(stage: &mut Stage) -> Result<()> {
 }
 
 /// The survivor stops acknowledging and withdraws. The quorum returns before the LACs have given up.
-pub fn isolation_limit(stage: &mut Stage) -> Result<()> {
+pub fn isolation_limit(stage: &mut ChaosFixture) -> Result<()> {
     restart_with(stage, "[cluster]\n", SHORT_ISOLATION)?;
     let survivor = begin(stage, kill_majority)?;
     churn(stage, SHORT)?;
@@ -84,21 +85,25 @@ pub fn isolation_limit(stage: &mut Stage) -> Result<()> {
     expect_that(checked.tunnels_answered + checked.pings_answered == 0, || {
         format!("the isolated node still serves: {checked:?}")
     })?;
-    stage.dismiss()?;
+    stage.hang_up_spare_calls()?;
     // These LACs retransmit at a steady pace, so the owners get three copies in the time that is left.
-    stage.event(restart)?;
+    stage.measure_event(restart)?;
     stage.restore()?;
     restart_with(stage, SHORT_ISOLATION, "[cluster]\n")
 }
 
 /// Two subscribers of each tunnel hang up in the middle of the outage, and only one of them redials afterwards.
-fn outage_with_bills(stage: &mut Stage, lasts: Duration, fault: fn(&mut Bed) -> Result<()>) -> Result<()> {
+fn outage_with_accounting(
+    stage: &mut ChaosFixture,
+    lasts: Duration,
+    fault: fn(&mut ChaosLab) -> Result<()>,
+) -> Result<()> {
     let leaving = stage.setting.sessions..stage.setting.sessions + 2 * stage.setting.tunnels;
     stage.simulator.dial(leaving.len() as u32, None)?;
     wait_for(stage, "the calls", |stage| {
         Ok(stage.simulator.report()?.sessions_open == u64::from(leaving.end))
     })?;
-    radius::judge(stage, "before the outage")?;
+    radius::check_accounting(stage, "before the outage")?;
     let calls = radius::open_sessions_of(stage, leaving.clone())?;
     let begun = Instant::now();
     begin(stage, fault)?;
@@ -123,12 +128,12 @@ fn outage_with_bills(stage: &mut Stage, lasts: Duration, fault: fn(&mut Bed) -> 
     })?)
 }
 
-fn kill_majority(bed: &mut Bed) -> Result<()> {
+fn kill_majority(bed: &mut ChaosLab) -> Result<()> {
     let count = bed.nodes.len() / 2 + 1;
     bed.nodes.values_mut().take(count).try_for_each(Node::kill)
 }
 
-fn restart(bed: &mut Bed) -> Result<()> {
+fn restart(bed: &mut ChaosLab) -> Result<()> {
     bed.heal()?;
     bed.nodes
         .values_mut()
@@ -137,8 +142,8 @@ fn restart(bed: &mut Bed) -> Result<()> {
 }
 
 /// Causes the outage, and checks a survivor's status, `why` output and metrics. Returns that survivor.
-fn begin(stage: &mut Stage, fault: fn(&mut Bed) -> Result<()>) -> Result<u8> {
-    stage.simulator.ask(&Command::Mark)?;
+fn begin(stage: &mut ChaosFixture, fault: fn(&mut ChaosLab) -> Result<()>) -> Result<u8> {
+    stage.simulator.request(&Command::Mark)?;
     fault(&mut stage.bed)?;
     let survivor = *stage.bed.nodes.keys().last().expect("a bed has nodes");
     wait_for_problem(stage, survivor, "riding_through")?;
@@ -147,7 +152,7 @@ fn begin(stage: &mut Stage, fault: fn(&mut Bed) -> Result<()>) -> Result<u8> {
         .map(|address| address.to_string());
     let node = stage.bed.node(survivor)?;
     let why = node
-        .ask(&["why", &address.unwrap_or_default()])
+        .run_cli(&["why", &address.unwrap_or_default()])
         .map_or_else(|error| error.to_string(), |why| why.to_string());
     expect_that(why.contains("riding through"), || {
         format!("why does not mention the outage: {why}")
@@ -165,7 +170,7 @@ fn begin(stage: &mut Stage, fault: fn(&mut Bed) -> Result<()>) -> Result<u8> {
 }
 
 /// Ends the outage. A call on each tunnel must then succeed, with the retransmission timers of RFC 2661.
-pub(super) fn end(stage: &mut Stage) -> Result<()> {
+pub(super) fn end(stage: &mut ChaosFixture) -> Result<()> {
     let gaps = stage
         .simulator
         .report()?
@@ -176,8 +181,8 @@ pub(super) fn end(stage: &mut Stage) -> Result<()> {
         "longest data gap in the outage {:.0} ms",
         gaps.into_iter().fold(0.0, f64::max)
     ));
-    stage.dismiss()?;
-    stage.simulator.ask(&Command::Probe {
+    stage.hang_up_spare_calls()?;
+    stage.simulator.request(&Command::Probe {
         interval_ms: 100,
         repeat_ms: 0,
     })?;
@@ -187,12 +192,14 @@ pub(super) fn end(stage: &mut Stage) -> Result<()> {
         let rides = |node| problem(node, "riding_through").is_ok_and(|text| text.is_some());
         Ok(!stage.bed.nodes.values().rev().any(rides))
     })?;
-    stage.simulator.ask(&Command::Mark)?;
+    stage.simulator.request(&Command::Mark)?;
     stage.simulator.dial(stage.setting.tunnels, None)?;
     stage.observe(ROUND, SHORT)?;
-    stage.conclude()?;
+    stage.finish_calls()?;
     stage.restore()?;
-    let skips = stage.bed.counted(|name| name == "tunnels_resynchronized_total")?;
+    let skips = stage
+        .bed
+        .sum_counters(|name| name == "tunnels_resynchronized_total")?;
     stage.note(format!("{skips} resynchronizations"));
     let calls = stage
         .simulator
@@ -207,12 +214,12 @@ pub(super) fn end(stage: &mut Stage) -> Result<()> {
     )?)
 }
 
-fn churn(stage: &mut Stage, time: Duration) -> Result<()> {
+fn churn(stage: &mut ChaosFixture, time: Duration) -> Result<()> {
     churn_from(stage, stage.setting.sessions, time)
 }
 
 /// In each round, the subscribers from this number on hang up, and one for each tunnel dials.
-fn churn_from(stage: &mut Stage, first: u32, time: Duration) -> Result<()> {
+fn churn_from(stage: &mut ChaosFixture, first: u32, time: Duration) -> Result<()> {
     let end = Instant::now() + time;
     while Instant::now() < end {
         hang_up(stage, first)?;
@@ -222,8 +229,8 @@ fn churn_from(stage: &mut Stage, first: u32, time: Duration) -> Result<()> {
     Ok(())
 }
 
-fn hang_up(stage: &mut Stage, from: u32) -> Result<()> {
-    stage.simulator.ask(&Command::HangUp {
+fn hang_up(stage: &mut ChaosFixture, from: u32) -> Result<()> {
+    stage.simulator.request(&Command::HangUp {
         from,
         sessions: None,
         by: HangUp::Disconnect,
@@ -231,15 +238,15 @@ fn hang_up(stage: &mut Stage, from: u32) -> Result<()> {
     Ok(())
 }
 
-fn wait_for_stops(stage: &mut Stage) -> Result<()> {
+fn wait_for_stops(stage: &mut ChaosFixture) -> Result<()> {
     wait_for(stage, "the Stops of the cleared calls", |stage| {
         sleep(ROUND / 2);
         Ok(radius::differences(stage)?.is_empty())
     })?;
-    radius::judge(stage, "after the outage")
+    radius::check_accounting(stage, "after the outage")
 }
 
-fn reconfigure(stage: &Stage, change: impl Fn(String) -> String) -> Result<()> {
+fn reconfigure(stage: &ChaosFixture, change: impl Fn(String) -> String) -> Result<()> {
     stage
         .bed
         .nodes
@@ -248,7 +255,7 @@ fn reconfigure(stage: &Stage, change: impl Fn(String) -> String) -> Result<()> {
 }
 
 /// Replaces a text in every configuration, and restarts all nodes.
-fn restart_with(stage: &mut Stage, old: &str, new: &str) -> Result<()> {
+fn restart_with(stage: &mut ChaosFixture, old: &str, new: &str) -> Result<()> {
     for node in stage.bed.nodes.values_mut() {
         node.kill()?;
         node.edit_configuration(|text| text.replace(old, new))?;
@@ -258,14 +265,14 @@ fn restart_with(stage: &mut Stage, old: &str, new: &str) -> Result<()> {
 
 /// The text of a node's problem with this code.
 fn problem(node: &Node, code: &str) -> Result<Option<String>> {
-    let status = node.ask(&["status"])?;
+    let status = node.run_cli(&["status"])?;
     let mut conditions = status["conditions"].as_array().into_iter().flatten();
     Ok(conditions
         .find(|condition| condition["code"] == code)
         .map(|condition| condition["text"].to_string()))
 }
 
-fn wait_for_problem(stage: &mut Stage, node: u8, code: &str) -> Result<String> {
+fn wait_for_problem(stage: &mut ChaosFixture, node: u8, code: &str) -> Result<String> {
     let mut text = None;
     wait_for(stage, code, |stage| {
         text = problem(stage.bed.node(node)?, code)?;
@@ -274,7 +281,11 @@ fn wait_for_problem(stage: &mut Stage, node: u8, code: &str) -> Result<String> {
     Ok(text.unwrap_or_default())
 }
 
-fn wait_for(stage: &mut Stage, what: &str, mut holds: impl FnMut(&mut Stage) -> Result<bool>) -> Result<()> {
+fn wait_for(
+    stage: &mut ChaosFixture,
+    what: &str,
+    mut holds: impl FnMut(&mut ChaosFixture) -> Result<bool>,
+) -> Result<()> {
     let deadline = Instant::now() + TIMEOUT;
     while !holds(stage)? {
         if Instant::now() > deadline {

@@ -12,33 +12,34 @@ use holdfast_cluster::limits::{COMMAND_VERSION, ROLLBACK_VERSION};
 use holdfast_host::Error;
 use holdfast_lab::capture::retry;
 use holdfast_lab::cluster::error::Result;
-use holdfast_lab::cluster::fixture::Stage;
-use holdfast_lab::cluster::topology::Bed;
+use holdfast_lab::cluster::fixture::ChaosFixture;
+use holdfast_lab::cluster::topology::ChaosLab;
 use holdfast_lab::error::expect_that;
 use holdfast_lab::load_generator::Command;
 
 use self::session_kinds::Callers;
-use super::upgrade::{finalize, go_back_too_late, replace, wait_raised};
+use super::upgrade::{expect_downgrade_refused, finalize, replace_binary, wait_table_version};
 use super::{ethernet, radius};
 
-/// Each HELLO is a log entry, which every later start replays. The usual rate would make ten restarts too slow on a busy machine.
+/// Each HELLO is a log entry, which every later start replays. The usual rate would make ten restarts too
+/// slow on a busy machine.
 const HELLO_INTERVAL_MS: u64 = 200;
 
-pub fn there_and_back(stage: &mut Stage) -> Result<()> {
+pub fn upgrade_and_roll_back(stage: &mut ChaosFixture) -> Result<()> {
     let [previous, new] = stage.bed.programs()?;
-    stage.simulator.ask(&Command::Probe {
+    stage.simulator.request(&Command::Probe {
         interval_ms: HELLO_INTERVAL_MS,
         repeat_ms: HELLO_INTERVAL_MS,
     })?;
-    wait_raised(&stage.bed, |version| version == ROLLBACK_VERSION)?;
+    wait_table_version(&stage.bed, |version| version == ROLLBACK_VERSION)?;
     let mut callers = Callers::start(&stage.bed)?;
     callers.place_and_check(&stage.bed)?;
     replace_all(stage, &new)?;
     ethernet::with_pseudowires(stage, |stage, check_pseudowires| {
-        let mut place_and_check = |stage: &mut Stage, when| {
+        let mut place_and_check = |stage: &mut ChaosFixture, when| {
             callers.place_and_check(&stage.bed)?;
             check_pseudowires(&stage.bed)?;
-            radius::judge(stage, when)
+            radius::check_accounting(stage, when)
         };
         place_and_check(stage, "after the upgrade")?;
         take_snapshots(&stage.bed)?;
@@ -50,30 +51,30 @@ pub fn there_and_back(stage: &mut Stage) -> Result<()> {
 
         replace_all(stage, &new)?;
         finalize(stage)?;
-        wait_raised(&stage.bed, |version| version == COMMAND_VERSION)?;
-        go_back_too_late(stage, 1, COMMAND_VERSION)?;
+        wait_table_version(&stage.bed, |version| version == COMMAND_VERSION)?;
+        expect_downgrade_refused(stage, 1, COMMAND_VERSION)?;
         place_and_check(stage, "after the finalization")
     })?;
     callers.close(&stage.bed)
 }
 
 /// A rolling restart. While the releases are mixed, the finalization must be refused.
-fn replace_all(stage: &mut Stage, program: &Path) -> Result<()> {
+fn replace_all(stage: &mut ChaosFixture, program: &Path) -> Result<()> {
     let nodes: Vec<u8> = stage.bed.nodes.keys().copied().collect();
     for (position, id) in nodes.into_iter().enumerate() {
         if position > 0 {
             expect_refusal(&stage.bed)?;
         }
-        replace(stage, id, program, ROLLBACK_VERSION)?;
+        replace_binary(stage, id, program, ROLLBACK_VERSION)?;
     }
     Ok(())
 }
 
-fn expect_refusal(bed: &Bed) -> Result<()> {
+fn expect_refusal(bed: &ChaosLab) -> Result<()> {
     let answers: Vec<_> = bed
         .nodes
         .values()
-        .map(|node| node.ask(&["cluster", "finalize"]))
+        .map(|node| node.run_cli(&["cluster", "finalize"]))
         .collect();
     let text = format!("a cluster with two releases answers \"finalize\" with {answers:?}");
     let is_refused = answers.iter().all(Result::is_err) && text.contains("runs an older release");
@@ -81,15 +82,15 @@ fn expect_refusal(bed: &Bed) -> Result<()> {
 }
 
 /// `forget` makes every member write a snapshot.
-fn take_snapshots(bed: &Bed) -> Result<()> {
+fn take_snapshots(bed: &ChaosLab) -> Result<()> {
     let sizes = || -> Result<Vec<_>> {
         let nodes = bed.nodes.values();
         nodes
-            .map(|node| Ok(node.ask(&["status"])?["table"]["snapshot_octets"].take()))
+            .map(|node| Ok(node.run_cli(&["status"])?["table"]["snapshot_octets"].take()))
             .collect()
     };
     let before = sizes()?;
-    bed.nodes[&1].ask(&["forget", "unknown-user", "--yes"])?;
+    bed.nodes[&1].run_cli(&["forget", "unknown-user", "--yes"])?;
     Ok(retry(|| {
         let now = sizes().map_err(Error::unmet)?;
         expect_that(now.iter().zip(&before).all(|(now, before)| now != before), || {

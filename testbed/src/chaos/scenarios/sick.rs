@@ -8,18 +8,18 @@ use std::time::{Duration, Instant};
 
 use holdfast_cluster::Timers;
 use holdfast_lab::cluster::error::{Error, Result};
-use holdfast_lab::cluster::fixture::Stage;
-use holdfast_lab::cluster::node::View;
-use holdfast_lab::cluster::process_faults::Ailment;
-use holdfast_lab::cluster::topology::{ANYCAST, Bed, POOL};
+use holdfast_lab::cluster::fixture::ChaosFixture;
+use holdfast_lab::cluster::node::ClusterView;
+use holdfast_lab::cluster::process_faults::ProcessFault;
+use holdfast_lab::cluster::topology::{ANYCAST, ChaosLab, POOL};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::degraded::expect_avoided;
-use super::network::{member, owned};
+use super::degraded::expect_not_next_hop;
+use super::network::{groups_by_node, member};
 
 /// Longer than a LAC retransmits a control message.
-const SICK: Duration = Duration::from_secs(45);
+const FAULT_DURATION: Duration = Duration::from_secs(45);
 const DISK_STALL: Duration = Duration::from_secs(15);
 /// Shorter than the time after which a hung thread gets the daemon restarted.
 const HANG: Duration = Duration::from_secs(12);
@@ -30,29 +30,29 @@ const QUOTA: (u64, u64) = (90, 10);
 const LONG_PAUSES: (u64, u64) = (2_000, 4_000);
 const ROUND_TRIP: Duration = Duration::from_millis(150);
 /// The cluster may take this long to react or to recover.
-const PATIENCE: Duration = Duration::from_secs(300);
-const POLL: Duration = Duration::from_millis(200);
+const REACTION_TIMEOUT: Duration = Duration::from_secs(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Throttles a follower, then the leader. Each must lose its groups and its traffic, and get them back after
 /// recovering.
-pub fn throttled(stage: &mut Stage) -> Result<()> {
-    for choose in [Stage::bystander, Stage::leader] {
-        share_out(stage)?;
+pub fn throttled(stage: &mut ChaosFixture) -> Result<()> {
+    for choose in [ChaosFixture::least_loaded_follower, ChaosFixture::leader] {
+        rebalance(stage)?;
         let victim = choose(stage)?;
         while_throttled(stage, &[victim], THROTTLED, |stage| {
-            stage.outage(&format!("node {victim} throttled"), SICK, |_| Ok(()))?;
-            expect_relieved(stage, victim, "stalls repeatedly")
+            stage.outage(&format!("node {victim} throttled"), FAULT_DURATION, |_| Ok(()))?;
+            expect_out_of_service(stage, victim, "stalls repeatedly")
         })?;
-        stage.conclude()?;
-        expect_comeback(stage, victim)?;
+        stage.finish_calls()?;
+        expect_groups_return(stage, victim)?;
     }
     Ok(())
 }
 
 /// Short pauses as under a CPU quota, then pauses that each cause a failover.
-pub fn other_pauses(stage: &mut Stage) -> Result<()> {
+pub fn other_pauses(stage: &mut ChaosFixture) -> Result<()> {
     for cycle in [QUOTA, LONG_PAUSES] {
-        share_out(stage)?;
+        rebalance(stage)?;
         let victim = stage.leader()?;
         let what = format!(
             "node {victim} stopped for {} of every {} ms",
@@ -60,66 +60,66 @@ pub fn other_pauses(stage: &mut Stage) -> Result<()> {
             cycle.0 + cycle.1
         );
         while_throttled(stage, &[victim], cycle, |stage| {
-            stage.outage(&what, SICK, |_| Ok(()))?;
+            stage.outage(&what, FAULT_DURATION, |_| Ok(()))?;
             wait_for(stage, "the node to give up its groups", |view| {
                 !owns(view, victim)
             })
         })?;
-        stage.conclude()?;
-        expect_comeback(stage, victim)?;
+        stage.finish_calls()?;
+        expect_groups_return(stage, victim)?;
     }
     Ok(())
 }
 
 /// Throttles all nodes. The cluster must lengthen its timers, and all nodes must stay announced.
-pub fn all_throttled(stage: &mut Stage) -> Result<()> {
-    share_out(stage)?;
+pub fn all_throttled(stage: &mut ChaosFixture) -> Result<()> {
+    rebalance(stage)?;
     let all: Vec<u8> = stage.bed.nodes.keys().copied().collect();
     while_throttled(stage, &all, THROTTLED, |stage| {
         wait_for(stage, "long timers", |view| {
             has_timeout(view, Timers::TIMEOUT_MAX)
         })?;
-        let before = owned(&stage.bed)?;
-        stage.outage("all nodes throttled", SICK, |_| Ok(()))?;
+        let before = groups_by_node(&stage.bed)?;
+        stage.outage("all nodes throttled", FAULT_DURATION, |_| Ok(()))?;
         expect_announced(stage)?;
-        if owned(&stage.bed)? != before {
-            stage.breach(format!("all nodes are slow, and groups moved from {before:?}"));
+        if groups_by_node(&stage.bed)? != before {
+            stage.violation(format!("all nodes are slow, and groups moved from {before:?}"));
         }
         Ok(())
     })?;
-    stage.conclude()?;
+    stage.finish_calls()?;
     recover(stage)
 }
 
 /// Hangs the leader's control thread. The node keeps answering heartbeats.
-pub fn hung_thread(stage: &mut Stage) -> Result<()> {
-    share_out(stage)?;
+pub fn hung_thread(stage: &mut ChaosFixture) -> Result<()> {
+    rebalance(stage)?;
     let victim = stage.leader()?;
     stage.outage(
         &format!("node {victim} with a hung control thread"),
         HANG,
-        |bed| bed.node(victim)?.inflict(Ailment::HungControlThread),
+        |bed| bed.node(victim)?.inject_fault(ProcessFault::HungControlThread),
     )?;
-    expect_relieved(stage, victim, "has a hung thread")?;
-    stage.event(|bed| bed.node(victim)?.cure())?;
-    expect_comeback(stage, victim)
+    expect_out_of_service(stage, victim, "has a hung thread")?;
+    stage.measure_event(|bed| bed.node(victim)?.clear_faults())?;
+    expect_groups_return(stage, victim)
 }
 
 /// Blocks log output on all nodes. Every call is logged, so the fault takes effect at once.
-pub fn blocked_log(stage: &mut Stage) -> Result<()> {
-    stage.outage("logs blocked", SICK, |bed| {
-        inflict_on_all(bed, Ailment::BlockedLog)
+pub fn blocked_log(stage: &mut ChaosFixture) -> Result<()> {
+    stage.outage("logs blocked", FAULT_DURATION, |bed| {
+        inject_on_all(bed, ProcessFault::BlockedLog)
     })?;
     expect_announced(stage)?;
-    stage.conclude()?;
+    stage.finish_calls()?;
     stage.expect_no_failures()?;
     stage.restore()
 }
 
 /// Nothing can be committed, and every node keeps forwarding.
-pub fn stalled_disks(stage: &mut Stage) -> Result<()> {
+pub fn stalled_disks(stage: &mut ChaosFixture) -> Result<()> {
     stage.outage("all disks stalled", DISK_STALL, |bed| {
-        inflict_on_all(bed, Ailment::StalledDisk)
+        inject_on_all(bed, ProcessFault::StalledDisk)
     })?;
     expect_announced(stage)?;
     for node in stage.bed.nodes.values() {
@@ -129,41 +129,41 @@ pub fn stalled_disks(stage: &mut Stage) -> Result<()> {
             &["sessions"],
             &["why", holdfast_lab::node_config::USER],
         ] {
-            node.ask(command)?;
+            node.run_cli(command)?;
         }
     }
     super::ride_through::end(stage)
 }
 
 /// Adds latency between the members. Calls and failover must work without any configuration change.
-pub fn far_apart(stage: &mut Stage) -> Result<()> {
+pub fn high_latency(stage: &mut ChaosFixture) -> Result<()> {
     stage.outage("members 150 ms apart", DISK_STALL, |bed| {
         bed.mesh.set_round_trip(ROUND_TRIP);
         Ok(())
     })?;
-    stage.conclude()?;
+    stage.finish_calls()?;
     stage.expect_no_failures()?;
-    let view = stage.bed.view()?;
+    let view = stage.bed.cluster_view()?;
     let far = view
         .nodes
         .iter()
         .filter(|member| member.round_trip_us >= Some(ROUND_TRIP.as_micros() as u64));
     if far.count() + 1 != view.nodes.len() || has_timeout(&view, Timers::TIMEOUT_MIN) {
-        stage.breach(format!("cluster status does not show the distance: {view:?}"));
+        stage.violation(format!("cluster status does not show the distance: {view:?}"));
     }
     stage.note(format!("failure timeout {} ms", view.failure_timeout_ms));
     let victim = stage.leader()?;
-    stage.event(|bed| bed.node(victim)?.kill())?;
+    stage.measure_event(|bed| bed.node(victim)?.kill())?;
     recover(stage)
 }
 
 /// Checks that a node warns when its watch process is missing. The scenario `frozen` tests that process's
 /// function.
-pub fn unwatched(stage: &mut Stage) -> Result<()> {
+pub fn without_watch_process(stage: &mut ChaosFixture) -> Result<()> {
     let first = *stage.bed.nodes.keys().next().expect("a bed has nodes");
     for runs in [false, true] {
-        stage.event(|bed| bed.node(first)?.set_watch(runs))?;
-        let is_right = |view: &View| warns(view, "no watch process") != runs;
+        stage.measure_event(|bed| bed.node(first)?.set_watch(runs))?;
+        let is_right = |view: &ClusterView| warns(view, "no watch process") != runs;
         wait_for(stage, "the warning about the watch process to change", is_right)?;
     }
     Ok(())
@@ -171,32 +171,32 @@ pub fn unwatched(stage: &mut Stage) -> Result<()> {
 
 /// Starts a node whose clock makes its certificate not yet valid. It must exit with code 1, because systemd
 /// restarts the daemon after any code but 0 and 2.
-pub fn wrong_clock(stage: &mut Stage) -> Result<()> {
+pub fn wrong_clock(stage: &mut ChaosFixture) -> Result<()> {
     let victim = stage.owner()?;
-    stage.event(|bed| bed.node(victim)?.kill())?;
+    stage.measure_event(|bed| bed.node(victim)?.kill())?;
     let node = stage.bed.node(victim)?;
-    let (_, offset) = node.printed_since(0);
-    node.inflict(Ailment::ClockBehind)?;
+    let (_, offset) = node.log_since(0);
+    node.inject_fault(ProcessFault::ClockBehind)?;
     node.spawn()?;
-    let (code, (printed, _)) = (node.wait_exit_code(), node.printed_since(offset));
+    let (code, (printed, _)) = (node.wait_exit_code(), node.log_since(offset));
     if code != Some(1) || !printed.contains("is not valid yet") {
-        stage.breach(format!(
+        stage.violation(format!(
             "with the clock a year behind, the exit code is {code:?}:\n{printed}"
         ));
     }
     stage.restore()
 }
 
-fn inflict_on_all(bed: &Bed, ailment: Ailment) -> Result<()> {
-    bed.nodes.values().try_for_each(|node| node.inflict(ailment))
+fn inject_on_all(bed: &ChaosLab, ailment: ProcessFault) -> Result<()> {
+    bed.nodes.values().try_for_each(|node| node.inject_fault(ailment))
 }
 
 /// Stops and continues the daemons of these nodes, out of step with each other, while `play` runs.
 fn while_throttled(
-    stage: &mut Stage,
+    stage: &mut ChaosFixture,
     nodes: &[u8],
     (stopped, running): (u64, u64),
-    play: impl FnOnce(&mut Stage) -> Result<()>,
+    play: impl FnOnce(&mut ChaosFixture) -> Result<()>,
 ) -> Result<()> {
     let pid = |node| {
         stage.bed.nodes[node]
@@ -224,31 +224,31 @@ fn while_throttled(
 }
 
 /// Rebalances the cluster, so that every node owns groups.
-fn share_out(stage: &mut Stage) -> Result<()> {
+fn rebalance(stage: &mut ChaosFixture) -> Result<()> {
     wait_for(stage, "all nodes to be healthy", is_healthy)?;
     let node = stage.bed.nodes.values().next().expect("a bed has nodes");
-    node.ask(&["cluster", "rebalance"]).map(drop)
+    node.run_cli(&["cluster", "rebalance"]).map(drop)
 }
 
 /// Checks that the node owns no groups, is not the leader and gets no traffic, and that `cluster status`
 /// gives the reason.
-fn expect_relieved(stage: &mut Stage, victim: u8, why: &str) -> Result<()> {
+fn expect_out_of_service(stage: &mut ChaosFixture, victim: u8, why: &str) -> Result<()> {
     let other = stage.bed.nodes.values().find(|node| node.id != victim);
-    let leader = other.expect("a cluster has other nodes").view()?.leader;
+    let leader = other.expect("a cluster has other nodes").cluster_view()?.leader;
     if leader == victim || member(&stage.bed, victim)?.groups > 0 {
-        stage.breach(format!(
+        stage.violation(format!(
             "node {victim} still leads or owns groups: {:?}",
-            stage.bed.view()?
+            stage.bed.cluster_view()?
         ));
     }
-    expect_avoided(stage, 1, victim)?;
-    expect_avoided(stage, 2, victim)?;
+    expect_not_next_hop(stage, 1, victim)?;
+    expect_not_next_hop(stage, 2, victim)?;
     wait_for(stage, "a warning about the node", |view| {
         warns(view, &format!("node {victim} {why}"))
     })
 }
 
-fn expect_comeback(stage: &mut Stage, victim: u8) -> Result<()> {
+fn expect_groups_return(stage: &mut ChaosFixture, victim: u8) -> Result<()> {
     wait_for(stage, "the node to take its groups back", |view| {
         owns(view, victim)
     })?;
@@ -258,52 +258,52 @@ fn expect_comeback(stage: &mut Stage, victim: u8) -> Result<()> {
 }
 
 /// Checks that both routers use all nodes.
-pub(super) fn expect_announced(stage: &mut Stage) -> Result<()> {
+pub(super) fn expect_announced(stage: &mut ChaosFixture) -> Result<()> {
     for (router, prefix) in [(1, ANYCAST.to_string()), (2, POOL.to_owned())] {
         let nodes = stage.bed.router(router).nodes_for(&prefix)?;
         if nodes.len() != stage.bed.nodes.len() {
-            stage.breach(format!("router {router} sends only to the nodes {nodes:?}"));
+            stage.violation(format!("router {router} sends only to the nodes {nodes:?}"));
         }
     }
     Ok(())
 }
 
 /// Waits until nothing of the fault is left that would change the next scenario.
-pub(super) fn recover(stage: &mut Stage) -> Result<()> {
+pub(super) fn recover(stage: &mut ChaosFixture) -> Result<()> {
     stage.restore()?;
     wait_for(stage, "healthy nodes and the default timers", |view| {
         is_healthy(view) && has_timeout(view, Timers::TIMEOUT_MIN)
     })
 }
 
-fn owns(view: &View, node: u8) -> bool {
+fn owns(view: &ClusterView, node: u8) -> bool {
     view.nodes
         .iter()
         .any(|member| member.id == node && member.groups > 0)
 }
 
-fn is_healthy(view: &View) -> bool {
+fn is_healthy(view: &ClusterView) -> bool {
     view.nodes.iter().all(|member| member.health == "well")
 }
 
-fn has_timeout(view: &View, timeout: Duration) -> bool {
+fn has_timeout(view: &ClusterView, timeout: Duration) -> bool {
     Duration::from_millis(view.failure_timeout_ms) == timeout
 }
 
-fn warns(view: &View, text: &str) -> bool {
+fn warns(view: &ClusterView, text: &str) -> bool {
     view.warnings.iter().any(|warning| warning.contains(text))
 }
 
-fn wait_for(stage: &Stage, what: &str, is_so: impl Fn(&View) -> bool) -> Result<()> {
-    let deadline = Instant::now() + PATIENCE;
+fn wait_for(stage: &ChaosFixture, what: &str, is_so: impl Fn(&ClusterView) -> bool) -> Result<()> {
+    let deadline = Instant::now() + REACTION_TIMEOUT;
     loop {
-        let view = stage.bed.view();
+        let view = stage.bed.cluster_view();
         if view.as_ref().is_ok_and(&is_so) {
             return Ok(());
         }
         if Instant::now() > deadline {
             return Err(Error::Unmet(format!("timed out waiting for {what}: {view:?}")));
         }
-        sleep(POLL);
+        sleep(POLL_INTERVAL);
     }
 }

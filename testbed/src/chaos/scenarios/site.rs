@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use holdfast_lab::cluster::error::{Error, Result};
-use holdfast_lab::cluster::fixture::Stage;
+use holdfast_lab::cluster::fixture::ChaosFixture;
 
 const SITE: &str = "site";
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 7);
@@ -12,13 +12,13 @@ const NETWORKS: [&str; 2] = ["203.0.113.7", "198.51.100.0/28"];
 const BLOCKS: [&str; 2] = ["203.0.113.0/24", "198.51.100.0/24"];
 /// A host of the site.
 const HOST: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 9);
-const ROUTES_LIMIT: Duration = Duration::from_secs(20);
-const POLL: Duration = Duration::from_millis(20);
+const ROUTES_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-pub fn behind(stage: &mut Stage) -> Result<()> {
+pub fn routed_network(stage: &mut ChaosFixture) -> Result<()> {
     let client = stage.redial_as(SITE, &[])?;
     let address = client.address();
-    client.put_behind(HOST)?;
+    client.add_lan_host(HOST)?;
     expect(address == ADDRESS, || format!("the site was given {address}"))?;
     // The router sends the site's traffic only to the session's owner, but every node has a route for it.
     let owner = wait_for(stage, "one node for the site", |hops| hops.len() == 1)?[0];
@@ -43,13 +43,13 @@ pub fn behind(stage: &mut Stage) -> Result<()> {
     stage.bed.wait_routes()?;
     wait_for(stage, "the owner for the site", |hops| hops == [owner])?;
 
-    stage.event(|bed| bed.node(owner)?.kill())?;
+    stage.measure_event(|bed| bed.node(owner)?.kill())?;
     stage.real_client()?.ping_from(HOST)?;
     stage.restore()?;
     stage.real_client()?.expect_undisturbed()?;
     stage.real_client()?.ping_from(HOST)?;
 
-    in_blocks(stage)?;
+    check_fixed_blocks(stage)?;
     stage.real_client()?.hang_up()?;
     wait_for(stage, "nobody for the site", <[u8]>::is_empty)?;
     for node in stage.bed.nodes.values() {
@@ -60,12 +60,12 @@ pub fn behind(stage: &mut Stage) -> Result<()> {
             })?;
         }
     }
-    stage.dismiss_real_client();
+    stage.stop_real_client();
     Ok(())
 }
 
 /// A reload replaces the site's routes by blocks that all nodes announce, and another one brings the routes back.
-fn in_blocks(stage: &Stage) -> Result<()> {
+fn check_fixed_blocks(stage: &ChaosFixture) -> Result<()> {
     let section = format!("\n[login]\nfixed_blocks = {BLOCKS:?}\n");
     let nodes = || stage.bed.nodes.values();
     nodes().try_for_each(|node| node.reconfigure(|text| text + &section))?;
@@ -82,17 +82,17 @@ fn in_blocks(stage: &Stage) -> Result<()> {
 }
 
 /// Waits until the core router's next hops for each of the site's networks satisfy `fits`.
-fn wait_for(stage: &Stage, what: &str, fits: impl Fn(&[u8]) -> bool) -> Result<Vec<u8>> {
+fn wait_for(stage: &ChaosFixture, what: &str, fits: impl Fn(&[u8]) -> bool) -> Result<Vec<u8>> {
     wait_for_routes(stage, NETWORKS, what, fits)
 }
 
 fn wait_for_routes(
-    stage: &Stage,
+    stage: &ChaosFixture,
     networks: [&str; 2],
     what: &str,
     fits: impl Fn(&[u8]) -> bool,
 ) -> Result<Vec<u8>> {
-    let deadline = Instant::now() + ROUTES_LIMIT;
+    let deadline = Instant::now() + ROUTES_TIMEOUT;
     loop {
         let hops = networks.map(|network| stage.bed.nodes_for(network));
         let [first, second] = hops;
@@ -105,7 +105,7 @@ fn wait_for_routes(
                 "{what} was waited for in vain: {first:?} and {second:?}"
             )));
         }
-        std::thread::sleep(POLL);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 

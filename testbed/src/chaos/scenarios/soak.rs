@@ -1,5 +1,5 @@
-//! Overlapping faults for an hour, while sessions come and go. The standing checks are reviewed after each episode, and the
-//! soak continues after a violation.
+//! Overlapping faults for an hour, while sessions come and go. The standing checks are reviewed after each
+//! episode, and the soak continues after a violation.
 
 mod schedule;
 
@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 use holdfast_host::Error;
 use holdfast_lab::capture::retry;
 use holdfast_lab::cluster::error::Result;
-use holdfast_lab::cluster::fixture::Stage;
-use holdfast_lab::cluster::process_faults::Ailment;
+use holdfast_lab::cluster::fixture::ChaosFixture;
+use holdfast_lab::cluster::process_faults::ProcessFault;
 use holdfast_lab::cluster::radius_relay::Ports;
-use holdfast_lab::cluster::topology::{Bed, CORE, LAST_NODE};
+use holdfast_lab::cluster::topology::{CORE, ChaosLab, LAST_NODE};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::load_generator::{Command, Event, HangUp, Impairment, SessionState};
 use nix::sys::signal::Signal;
@@ -26,36 +26,36 @@ const HELLO_INTERVAL_MS: u64 = 500;
 /// Interval between two hang-ups.
 const CHURN_INTERVAL: Duration = Duration::from_secs(3);
 /// Pause between two episodes of faults.
-const CALM: Duration = Duration::from_secs(20);
+const EPISODE_PAUSE: Duration = Duration::from_secs(20);
 const MESH_LOSS_PERCENT: f64 = 3.0;
 /// A busy machine may need more time than one attempt to restore the lab allows.
 const RESTORE_ATTEMPTS: usize = 4;
 
-pub fn run(stage: &mut Stage) -> Result<()> {
+pub fn run(stage: &mut ChaosFixture) -> Result<()> {
     let (seed, members) = (stage.setting.seed, stage.bed.nodes.len());
     expect_that(members >= 3, || "the soak needs at least three nodes".into())?;
-    stage.simulator.ask(&Command::Ping {
+    stage.simulator.request(&Command::Ping {
         interval_ms: PING_INTERVAL_MS,
         host: Some(CORE),
         fast_sessions: 0,
         fast_interval_us: 0,
     })?;
-    stage.simulator.ask(&Command::Probe {
+    stage.simulator.request(&Command::Probe {
         interval_ms: HELLO_INTERVAL_MS,
         repeat_ms: 0,
     })?;
     log(stage, &format!("soak for {:?} with seed {seed}", stage.duration))?;
     let end = Instant::now() + stage.duration;
-    churn(stage, CALM)?;
+    churn(stage, EPISODE_PAUSE)?;
     for steps in schedule::episodes(seed, members).take_while(|_| Instant::now() < end) {
-        stage.simulator.ask(&Command::Mark)?;
+        stage.simulator.request(&Command::Mark)?;
         let outcome = episode(stage, &steps);
         if report_error(stage, outcome)? {
             // Uneven routes are no reason to stop, but a cluster that stays incomplete is.
-            restore(stage).or_else(|_| stage.agree())?;
+            restore(stage).or_else(|_| stage.wait_settled())?;
         }
         redial_pending(stage)?;
-        churn(stage, CALM)?;
+        churn(stage, EPISODE_PAUSE)?;
         let outcome = review(stage);
         report_error(stage, outcome)?;
     }
@@ -65,7 +65,7 @@ pub fn run(stage: &mut Stage) -> Result<()> {
     Ok(())
 }
 
-fn episode(stage: &mut Stage, steps: &[Step]) -> Result<()> {
+fn episode(stage: &mut ChaosFixture, steps: &[Step]) -> Result<()> {
     let (members, mut lost) = (Vec::from_iter(stage.bed.nodes.keys().copied()), None);
     for step in steps {
         let node = members[step.member];
@@ -78,7 +78,7 @@ fn episode(stage: &mut Stage, steps: &[Step]) -> Result<()> {
             Fault::NoRadius | Fault::LossyMesh => log(stage, &format!("all nodes: {fault:?}"))?,
             _ => log(stage, &format!("node {node}: {fault:?}"))?,
         }
-        inflict(&mut stage.bed, fault, node)?;
+        inject(&mut stage.bed, fault, node)?;
         churn(stage, step.pause)?;
     }
     log(stage, "the faults end")?;
@@ -89,28 +89,28 @@ fn episode(stage: &mut Stage, steps: &[Step]) -> Result<()> {
     restore(stage)?;
     // Otherwise the nodes that have failed would own no tunnels in the next episode.
     let node = stage.bed.nodes.values().next().expect("a bed has nodes");
-    retry(|| node.ask(&["cluster", "rebalance"]).map_err(Error::unmet))?;
+    retry(|| node.run_cli(&["cluster", "rebalance"]).map_err(Error::unmet))?;
     Ok(())
 }
 
-fn inflict(bed: &mut Bed, fault: Fault, node: u8) -> Result<()> {
+fn inject(bed: &mut ChaosLab, fault: Fault, node: u8) -> Result<()> {
     match fault {
         Fault::Replacement | Fault::Kill => bed.node(node)?.kill()?,
         Fault::Shutdown => bed.node(node)?.terminate()?,
         Fault::Freeze => bed.node(node)?.freeze()?,
         Fault::Partition => {
-            bed.mesh.mute(node);
-            bed.mesh.deafen(node);
+            bed.mesh.drop_from(node);
+            bed.mesh.drop_to(node);
         }
-        Fault::OutboundPartition => bed.mesh.mute(node),
-        Fault::InboundPartition => bed.mesh.deafen(node),
-        Fault::StalledDisk => bed.node(node)?.inflict(Ailment::StalledDisk)?,
-        Fault::FullDisk => bed.node(node)?.inflict(Ailment::FullDisk)?,
-        Fault::SlowDisk => bed.node(node)?.inflict(Ailment::SlowDisk)?,
+        Fault::OutboundPartition => bed.mesh.drop_from(node),
+        Fault::InboundPartition => bed.mesh.drop_to(node),
+        Fault::StalledDisk => bed.node(node)?.inject_fault(ProcessFault::StalledDisk)?,
+        Fault::FullDisk => bed.node(node)?.inject_fault(ProcessFault::FullDisk)?,
+        Fault::SlowDisk => bed.node(node)?.inject_fault(ProcessFault::SlowDisk)?,
         Fault::LacLinkDown => bed.set_router_link(1, node, false)?,
-        Fault::NoRadiusForNode => bed.relay()?.cut_off(node, Ports::Both),
+        Fault::NoRadiusForNode => bed.relay()?.drop_replies(node, Ports::Both),
         Fault::NoRadius => set_radius_down(bed, true)?,
-        Fault::LossyMesh => bed.mesh.impair_uncut(Impairment {
+        Fault::LossyMesh => bed.mesh.impair_connected(Impairment {
             loss: MESH_LOSS_PERCENT,
             ..Impairment::default()
         }),
@@ -118,7 +118,7 @@ fn inflict(bed: &mut Bed, fault: Fault, node: u8) -> Result<()> {
     Ok(())
 }
 
-fn set_radius_down(bed: &Bed, is_down: bool) -> Result<()> {
+fn set_radius_down(bed: &ChaosLab, is_down: bool) -> Result<()> {
     bed.faults.set_radius_down(is_down);
     Ok(bed
         .radius()?
@@ -126,7 +126,7 @@ fn set_radius_down(bed: &Bed, is_down: bool) -> Result<()> {
 }
 
 /// Replaces a lost node, after restoring the quorum of the other members.
-fn replace(bed: &mut Bed, lost: u8) -> Result<u8> {
+fn replace(bed: &mut ChaosLab, lost: u8) -> Result<u8> {
     bed.heal()?;
     for node in bed
         .nodes
@@ -138,7 +138,7 @@ fn replace(bed: &mut Bed, lost: u8) -> Result<u8> {
     bed.replace_node(lost)
 }
 
-fn restore(stage: &mut Stage) -> Result<()> {
+fn restore(stage: &mut ChaosFixture) -> Result<()> {
     set_radius_down(&stage.bed, false)?;
     for _ in 1..RESTORE_ATTEMPTS {
         let Err(error) = stage.restore() else {
@@ -151,7 +151,7 @@ fn restore(stage: &mut Stage) -> Result<()> {
 }
 
 /// Random subscribers hang up and redial. The first quarter stays online throughout.
-fn churn(stage: &mut Stage, time: Duration) -> Result<()> {
+fn churn(stage: &mut ChaosFixture, time: Duration) -> Result<()> {
     let (end, all) = (Instant::now() + time, stage.setting.sessions);
     while let Some(left) = end.checked_duration_since(Instant::now()) {
         let subscriber = stage.rng.random_range(all / 4..all);
@@ -167,7 +167,7 @@ fn churn(stage: &mut Stage, time: Duration) -> Result<()> {
 }
 
 /// The simulated LACs have no call timeout, so a call that ride-through has discarded would wait for ever.
-fn redial_pending(stage: &mut Stage) -> Result<()> {
+fn redial_pending(stage: &mut ChaosFixture) -> Result<()> {
     let sessions = stage.simulator.sessions()?;
     let mut pending = sessions
         .iter()
@@ -175,8 +175,8 @@ fn redial_pending(stage: &mut Stage) -> Result<()> {
     pending.try_for_each(|session| hang_up(stage, session.subscriber))
 }
 
-fn hang_up(stage: &mut Stage, subscriber: u32) -> Result<()> {
-    stage.simulator.ask(&Command::HangUp {
+fn hang_up(stage: &mut ChaosFixture, subscriber: u32) -> Result<()> {
+    stage.simulator.request(&Command::HangUp {
         from: subscriber,
         sessions: Some(1),
         by: HangUp::Disconnect,
@@ -184,10 +184,10 @@ fn hang_up(stage: &mut Stage, subscriber: u32) -> Result<()> {
     Ok(())
 }
 
-fn review(stage: &mut Stage) -> Result<()> {
+fn review(stage: &mut ChaosFixture) -> Result<()> {
     let checks = stage.checks.as_mut().expect("the soak has RADIUS");
     let (mut violations, summary) = (checks.review(&stage.bed)?, checks.summary());
-    violations.extend(stage.read_logs());
+    violations.extend(stage.take_panics());
     let mut disturbed = stage.simulator.take_events();
     disturbed.retain(|event| matches!(event, Event::Lost { .. } | Event::Renegotiated { .. }));
     violations.extend(
@@ -200,25 +200,25 @@ fn review(stage: &mut Stage) -> Result<()> {
 }
 
 /// Returns whether there was an error.
-fn report_error(stage: &mut Stage, outcome: Result<()>) -> Result<bool> {
+fn report_error(stage: &mut ChaosFixture, outcome: Result<()>) -> Result<bool> {
     outcome.err().map_or(Ok(false), |error| {
         report(stage, &error.to_string()).map(|()| true)
     })
 }
 
-fn report(stage: &mut Stage, violation: &str) -> Result<()> {
-    stage.breach(format!("{}: {violation}", time(stage)?));
+fn report(stage: &mut ChaosFixture, violation: &str) -> Result<()> {
+    stage.violation(format!("{}: {violation}", time(stage)?));
     log(stage, &format!("VIOLATION {violation}"))
 }
 
-fn log(stage: &Stage, text: &str) -> Result<()> {
+fn log(stage: &ChaosFixture, text: &str) -> Result<()> {
     println!("{}  {text}", time(stage)?);
     Ok(())
 }
 
 /// Formats the time as UTC, to match the nodes' logs, and as seconds since the lab started, to match the
 /// checks.
-fn time(stage: &Stage) -> Result<String> {
+fn time(stage: &ChaosFixture) -> Result<String> {
     let (unix, lab) = (
         holdfast_io::clock::unix().as_secs(),
         stage.bed.recorder()?.origin.elapsed().as_secs(),

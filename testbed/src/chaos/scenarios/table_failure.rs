@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use holdfast_host::command::own_program;
+use holdfast_host::command::current_executable;
 use holdfast_host::process::poll;
 use holdfast_lab::cluster::error::{Error, Result};
-use holdfast_lab::cluster::fixture::Stage;
+use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::node::Node;
-use holdfast_lab::cluster::process_faults::Ailment;
-use holdfast_lab::cluster::topology::{ANYCAST, Bed, FIRST_LAC, LACS};
+use holdfast_lab::cluster::process_faults::ProcessFault;
+use holdfast_lab::cluster::topology::{ANYCAST, ChaosLab, FIRST_LAC, LACS};
 use holdfast_lab::load_generator::{Command, Plan, Simulator};
 
 use super::sick::{expect_announced, recover};
@@ -19,12 +19,12 @@ use super::sick::{expect_announced, recover};
 const FROZEN: Duration = Duration::from_secs(75);
 /// Longer than a frozen member keeps running once another member forwards.
 const BETWEEN_RESTARTS: Duration = Duration::from_secs(15);
-const PATIENCE: Duration = Duration::from_secs(60);
+const FREEZE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The user whose login triggers the panic. It is not used otherwise, and its password equals its name.
 const FATAL_USER: &str = "site";
 
 /// One login makes `apply` panic on all members.
-pub fn panic(stage: &mut Stage) -> Result<()> {
+pub fn panic(stage: &mut ChaosFixture) -> Result<()> {
     for id in Vec::from_iter(stage.bed.nodes.keys().copied()) {
         let node = stage.bed.node(id)?;
         node.set_table_panic(&format!("apply:{FATAL_USER}"));
@@ -41,7 +41,7 @@ pub fn panic(stage: &mut Stage) -> Result<()> {
         ..stage.bed.plan()
     };
     let mut fatal = Simulator::spawn_by(
-        stage.bed.lac.command(own_program()),
+        stage.bed.lac.command(current_executable()),
         &stage.bed.with_version(plan),
     )?;
     stage
@@ -50,42 +50,42 @@ pub fn panic(stage: &mut Stage) -> Result<()> {
         .values_mut()
         .for_each(|node| node.set_table_panic(""));
     stay_frozen(stage, |_| Ok(fatal.dial(1, None).map(drop)?))?;
-    let panics = stage.read_logs();
+    let panics = stage.take_panics();
     if panics.len() != stage.bed.nodes.len() {
-        stage.breach(format!("each node was to panic once: {panics:?}"));
+        stage.violation(format!("each node was to panic once: {panics:?}"));
     }
     let counted = packets(&stage.bed)?;
     restart_all(stage)?;
     let is_kept = |now: BTreeMap<String, u64>| now.iter().all(|(id, count)| Some(count) >= counted.get(id));
     if !packets(&stage.bed).is_ok_and(is_kept) {
-        stage.breach("the restarts have lost traffic counters".into());
+        stage.violation("the restarts have lost traffic counters".into());
     }
-    fatal.ask(&Command::Close)?;
+    fatal.request(&Command::Close)?;
     Ok(())
 }
 
 /// Every sync fails, as when the members share a storage system.
-pub fn disks(stage: &mut Stage) -> Result<()> {
+pub fn disks(stage: &mut ChaosFixture) -> Result<()> {
     stay_frozen(stage, |bed| {
         bed.nodes
             .values()
-            .try_for_each(|node| node.inflict(Ailment::FailingDisk))
+            .try_for_each(|node| node.inject_fault(ProcessFault::FailingDisk))
     })?;
-    stage.bed.nodes.values().try_for_each(Node::cure)?;
+    stage.bed.nodes.values().try_for_each(Node::clear_faults)?;
     restart_all(stage)
 }
 
-fn stay_frozen(stage: &mut Stage, cause: impl FnOnce(&mut Bed) -> Result<()>) -> Result<()> {
+fn stay_frozen(stage: &mut ChaosFixture, cause: impl FnOnce(&mut ChaosLab) -> Result<()>) -> Result<()> {
     stage.outage("all members frozen", FROZEN, |bed| {
         cause(bed)?;
-        let all = poll(PATIENCE, || (frozen(bed) == bed.nodes.len()).then_some(()));
-        all.ok_or_else(|| Error::Unmet(format!("not all members are frozen: {:?}", bed.view())))
+        let all = poll(FREEZE_TIMEOUT, || (frozen(bed) == bed.nodes.len()).then_some(()));
+        all.ok_or_else(|| Error::Unmet(format!("not all members are frozen: {:?}", bed.cluster_view())))
     })?;
     expect_announced(stage)
 }
 
 /// Restarts the first node, then requests a restart of all others at once, as a package upgrade would.
-fn restart_all(stage: &mut Stage) -> Result<()> {
+fn restart_all(stage: &mut ChaosFixture) -> Result<()> {
     let counted = packets(&stage.bed)?;
     stage.outage("one member restarted", BETWEEN_RESTARTS, |bed| {
         let first = bed.nodes.values_mut().next().expect("a bed has nodes");
@@ -93,28 +93,28 @@ fn restart_all(stage: &mut Stage) -> Result<()> {
         first.spawn()
     })?;
     if frozen(&stage.bed) + 1 != stage.bed.nodes.len() {
-        stage.breach("a frozen member has exited beside one that does not forward".into());
+        stage.violation("a frozen member has exited beside one that does not forward".into());
     }
     if packets(&stage.bed)? == counted {
-        stage.breach("frozen members do not save their traffic counters".into());
+        stage.violation("frozen members do not save their traffic counters".into());
     }
     stage.outage("the other members restarted", BETWEEN_RESTARTS, restart_others)?;
     recover(stage)?;
     expect_new_calls(stage)
 }
 
-fn expect_new_calls(stage: &mut Stage) -> Result<()> {
-    stage.dismiss()?;
-    stage.event(|_| Ok(()))?;
+fn expect_new_calls(stage: &mut ChaosFixture) -> Result<()> {
+    stage.hang_up_spare_calls()?;
+    stage.measure_event(|_| Ok(()))?;
     let since = stage.simulator.report()?.since_mark.unwrap_or_default();
     if since.new_calls_ms.iter().all(Option::is_none) {
-        stage.breach("no new call came up after the restarts".into());
+        stage.violation("no new call came up after the restarts".into());
     }
     Ok(())
 }
 
 /// Fails if the LACs' router has no route to any node at some moment.
-fn restart_others(bed: &mut Bed) -> Result<()> {
+fn restart_others(bed: &mut ChaosLab) -> Result<()> {
     let mut nodes = std::mem::take(&mut bed.nodes);
     let outcome = std::thread::scope(|scope| {
         let restart = |node| scope.spawn(move || stop_in_turn(node).and_then(Node::start));
@@ -135,23 +135,23 @@ fn restart_others(bed: &mut Bed) -> Result<()> {
 
 /// Stops a node as the Helm chart's hook does. The package runs the same command without a timeout.
 fn stop_in_turn(node: &mut Node) -> Result<&mut Node> {
-    node.ask(&["shutdown", "--in-turn", "--patience=120s"])?;
+    node.run_cli(&["shutdown", "--in-turn", "--patience=120s"])?;
     node.reap()?;
     Ok(node)
 }
 
 /// The node that is restarted last, and so answers throughout.
-fn last(bed: &Bed) -> &Node {
+fn last(bed: &ChaosLab) -> &Node {
     bed.nodes.values().next_back().expect("a bed has nodes")
 }
 
-fn frozen(bed: &Bed) -> usize {
-    let members = last(bed).view().unwrap_or_default().nodes;
+fn frozen(bed: &ChaosLab) -> usize {
+    let members = last(bed).cluster_view().unwrap_or_default().nodes;
     members.iter().filter(|member| member.state == "frozen").count()
 }
 
 /// The upstream packets of each session, by its accounting ID.
-fn packets(bed: &Bed) -> Result<BTreeMap<String, u64>> {
+fn packets(bed: &ChaosLab) -> Result<BTreeMap<String, u64>> {
     let sessions = last(bed).sessions()?.into_iter();
     Ok(sessions
         .map(|session| (session.acct_session_id, session.rx_packets))

@@ -3,62 +3,62 @@
 use std::time::Duration;
 
 use holdfast_lab::cluster::error::Result;
-use holdfast_lab::cluster::fixture::{EXTRA, Stage};
-use holdfast_lab::load_generator::{Command, HangUp, Moment};
+use holdfast_lab::cluster::fixture::{ChaosFixture, SPARE_SUBSCRIBERS};
+use holdfast_lab::load_generator::{Command, HangUp, Milestone};
 use rand::RngExt;
 
 /// Kills per kind of trigger.
 const ROUNDS: u32 = 2;
 /// Calls per round. A few are enough, because only the timing of the kill matters.
-const FEW: u32 = 40;
+const CALLS_PER_ROUND: u32 = 40;
 /// How long the calls that are to be cleared may take to come up.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum random delay before the killed node is restarted.
-const LONGEST_DOWN: Duration = Duration::from_secs(1);
+const MAX_RESTART_DELAY: Duration = Duration::from_secs(1);
 
 /// Kills the owner right after it has acknowledged a message. The acknowledged state must survive.
-pub fn acknowledged(stage: &mut Stage) -> Result<()> {
+pub fn acknowledged(stage: &mut ChaosFixture) -> Result<()> {
     for _ in 0..ROUNDS {
         for moment in [
-            Moment::HelloAcknowledged,
-            Moment::CallTaken,
-            Moment::CallConnected,
-            Moment::CallCleared,
-            Moment::Opened,
+            Milestone::HelloAcknowledged,
+            Milestone::CallTaken,
+            Milestone::CallConnected,
+            Milestone::CallCleared,
+            Milestone::Opened,
         ] {
-            at(stage, moment)?;
+            kill_at(stage, moment)?;
         }
     }
     Ok(())
 }
 
-fn at(stage: &mut Stage, moment: Moment) -> Result<()> {
+fn kill_at(stage: &mut ChaosFixture, moment: Milestone) -> Result<()> {
     let victim = stage.owner()?;
-    let count = stage.rng.random_range(1..=u64::from(FEW / 5));
+    let count = stage.rng.random_range(1..=u64::from(CALLS_PER_ROUND / 5));
     let permanent = stage.setting.sessions;
-    if moment == Moment::CallCleared {
-        stage.simulator.dial(FEW, None)?;
+    if moment == Milestone::CallCleared {
+        stage.simulator.dial(CALLS_PER_ROUND, None)?;
         stage
             .simulator
             .wait_until("the calls to be cleared", DIAL_TIMEOUT, |report| {
                 report.sessions_pending == 0
             })?;
     }
-    stage.event_at(
+    stage.measure_kill_at(
         (moment, count, Duration::ZERO),
         victim,
         |simulator| match moment {
             // The simulator sends HELLOs continuously.
-            Moment::HelloAcknowledged => Ok(()),
-            Moment::CallCleared => {
-                simulator.ask(&Command::HangUp {
+            Milestone::HelloAcknowledged => Ok(()),
+            Milestone::CallCleared => {
+                simulator.request(&Command::HangUp {
                     from: permanent,
                     sessions: None,
                     by: HangUp::Disconnect,
                 })?;
                 Ok(())
             }
-            _ => Ok(simulator.dial(FEW, None)?),
+            _ => Ok(simulator.dial(CALLS_PER_ROUND, None)?),
         },
     )?;
     stage.restore()
@@ -66,15 +66,15 @@ fn at(stage: &mut Stage, moment: Moment) -> Result<()> {
 
 /// Kills the owner during a burst of calls. Established calls must survive, and the others must complete by
 /// retransmission or fail cleanly.
-pub fn burst(stage: &mut Stage) -> Result<()> {
+pub fn burst(stage: &mut ChaosFixture) -> Result<()> {
     for _ in 0..ROUNDS {
         let victim = stage.owner()?;
-        let count = stage.rng.random_range(1..=u64::from(EXTRA / 5));
+        let count = stage.rng.random_range(1..=u64::from(SPARE_SUBSCRIBERS / 5));
         let delay = Duration::from_micros(stage.rng.random_range(0..30_000));
-        stage.event_at((Moment::ControlSent, count, delay), victim, |simulator| {
-            Ok(simulator.dial_paced(EXTRA, f64::from(EXTRA) / 0.1)?)
+        stage.measure_kill_at((Milestone::ControlSent, count, delay), victim, |simulator| {
+            Ok(simulator.dial_paced(SPARE_SUBSCRIBERS, f64::from(SPARE_SUBSCRIBERS) / 0.1)?)
         })?;
-        stage.sleep(LONGEST_DOWN);
+        stage.sleep(MAX_RESTART_DELAY);
         stage.restore()?;
     }
     Ok(())

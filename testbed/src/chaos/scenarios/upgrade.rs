@@ -9,62 +9,62 @@ use std::time::{Duration, Instant};
 
 use holdfast_lab::capture::retry;
 use holdfast_lab::cluster::error::{Error, Result};
-use holdfast_lab::cluster::fixture::Stage;
-use holdfast_lab::cluster::node::View;
-use holdfast_lab::cluster::topology::Bed;
+use holdfast_lab::cluster::fixture::ChaosFixture;
+use holdfast_lab::cluster::node::ClusterView;
+use holdfast_lab::cluster::topology::ChaosLab;
 use holdfast_lab::error::expect_that;
 
 use super::restart::CALL_RATE;
 
 /// The leader checks the version once per second, and its last message from a member may be older than that.
-const RAISE_LIMIT: Duration = Duration::from_secs(10);
+const VERSION_TIMEOUT: Duration = Duration::from_secs(10);
 /// Calls arrive for a few seconds, after which the tables of all nodes must converge.
-const ALIKE_LIMIT: Duration = Duration::from_secs(10);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long both releases take calls before their rows are checked.
-const MIXED: Duration = Duration::from_millis(500);
-const POLL: Duration = Duration::from_millis(50);
+const MIXED_RELEASE_TIME: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-pub fn all(stage: &mut Stage) -> Result<()> {
+pub fn to_next_release(stage: &mut ChaosFixture) -> Result<()> {
     let nodes: Vec<u8> = stage.bed.nodes.keys().copied().collect();
     let (&first, &last) = nodes.first().zip(nodes.last()).expect("a bed has nodes");
     let [old, next] = stage.bed.programs()?;
-    let version = wait_raised(&stage.bed, |version| version > 1)?;
+    let version = wait_table_version(&stage.bed, |version| version > 1)?;
     // Upgrade one node and roll it back, which must work before the finalization.
-    replace(stage, first, &next, version)?;
-    replace(stage, first, &old, version)?;
+    replace_binary(stage, first, &next, version)?;
+    replace_binary(stage, first, &old, version)?;
     for id in nodes {
-        replace(stage, id, &next, version)?;
+        replace_binary(stage, id, &next, version)?;
     }
     finalize(stage)?;
-    let raised = wait_raised(&stage.bed, |found| found > version)?;
+    let raised = wait_table_version(&stage.bed, |found| found > version)?;
     expect_new_field(stage)?;
-    go_back_too_late(stage, last, raised)?;
+    expect_downgrade_refused(stage, last, raised)?;
     expect_new_field(stage)
 }
 
 /// Restarts a node with another binary while calls arrive, and checks that the table stays at `version`.
-pub(super) fn replace(stage: &mut Stage, id: u8, program: &Path, version: u32) -> Result<()> {
+pub(super) fn replace_binary(stage: &mut ChaosFixture, id: u8, program: &Path, version: u32) -> Result<()> {
     let mut seen = Vec::new();
-    stage.event_under_load(CALL_RATE, |bed| {
+    stage.measure_event_under_load(CALL_RATE, |bed| {
         let node = bed.node(id)?;
         node.terminate()?;
         node.set_program(program);
         node.start()?;
-        std::thread::sleep(MIXED);
+        std::thread::sleep(MIXED_RELEASE_TIME);
         seen = views(bed)?;
         Ok(())
     })?;
-    expect_held_back(stage, version, &seen);
+    expect_old_version(stage, version, &seen);
     stage.restore()
 }
 
 /// Finalizes the upgrade on a follower while calls arrive.
-pub(super) fn finalize(stage: &mut Stage) -> Result<()> {
-    let follower = stage.bystander()?;
-    stage.event_under_load(CALL_RATE, |bed| {
+pub(super) fn finalize(stage: &mut ChaosFixture) -> Result<()> {
+    let follower = stage.least_loaded_follower()?;
+    stage.measure_event_under_load(CALL_RATE, |bed| {
         let done = retry(|| {
             bed.nodes[&follower]
-                .ask(&["cluster", "finalize"])
+                .run_cli(&["cluster", "finalize"])
                 .map_err(holdfast_host::Error::unmet)
         })?;
         Ok(expect_that(
@@ -76,20 +76,20 @@ pub(super) fn finalize(stage: &mut Stage) -> Result<()> {
 
 /// Downgrades a node after the finalization. The old binary must refuse to start and name the table version
 /// that it lacks.
-pub(super) fn go_back_too_late(stage: &mut Stage, id: u8, needed: u32) -> Result<()> {
+pub(super) fn expect_downgrade_refused(stage: &mut ChaosFixture, id: u8, needed: u32) -> Result<()> {
     let [old, next] = stage.bed.programs()?;
     let mut said = String::new();
-    stage.event_under_load(CALL_RATE, |bed| {
+    stage.measure_event_under_load(CALL_RATE, |bed| {
         let node = bed.node(id)?;
         node.terminate()?;
-        let (_, printed) = node.printed_since(usize::MAX);
+        let (_, printed) = node.log_since(usize::MAX);
         node.set_program(&old);
         node.spawn()?;
-        said = node.wait_refusal(printed)?;
+        said = node.wait_failed_exit(printed)?;
         Ok(())
     })?;
     if !said.contains(&format!("version {needed} of the session table")) {
-        stage.breach(format!(
+        stage.violation(format!(
             "node {id} does not say that it lacks version {needed}:\n{said}"
         ));
     }
@@ -99,13 +99,13 @@ pub(super) fn go_back_too_late(stage: &mut Stage, id: u8, needed: u32) -> Result
 }
 
 /// Checks that the table has the old version and that no row has the new field.
-fn expect_held_back(stage: &mut Stage, version: u32, seen: &[(u8, View)]) {
+fn expect_old_version(stage: &mut ChaosFixture, version: u32, seen: &[(u8, ClusterView)]) {
     for (id, view) in seen {
         if view.table_version != version {
-            stage.breach(format!("node {id}: the table has version {}", view.table_version));
+            stage.violation(format!("node {id}: the table has version {}", view.table_version));
         }
         if view.rows_of_next_version.is_some_and(|rows| rows > 0) {
-            stage.breach(format!(
+            stage.violation(format!(
                 "node {id}: rows with a field that old programs lose: {view:?}"
             ));
         }
@@ -113,8 +113,8 @@ fn expect_held_back(stage: &mut Stage, version: u32, seen: &[(u8, View)]) {
 }
 
 /// Waits until all nodes have the same table version and it satisfies `wanted`.
-pub(super) fn wait_raised(bed: &Bed, wanted: impl Fn(u32) -> bool) -> Result<u32> {
-    wait(bed, RAISE_LIMIT, "one version of the table, risen", |views| {
+pub(super) fn wait_table_version(bed: &ChaosLab, wanted: impl Fn(u32) -> bool) -> Result<u32> {
+    wait(bed, VERSION_TIMEOUT, "one version of the table, risen", |views| {
         let version = views.first()?.table_version;
         let same = views.iter().all(|view| view.table_version == version);
         (same && wanted(version)).then_some(version)
@@ -123,12 +123,12 @@ pub(super) fn wait_raised(bed: &Bed, wanted: impl Fn(u32) -> bool) -> Result<u32
 
 /// Waits until all nodes have the new field in the same number of rows. Only new calls have it, because
 /// existing rows are rewritten only when they change.
-fn expect_new_field(stage: &mut Stage) -> Result<()> {
+fn expect_new_field(stage: &mut ChaosFixture) -> Result<()> {
     let mut rows = 0;
-    stage.event_under_load(CALL_RATE, |bed| {
+    stage.measure_event_under_load(CALL_RATE, |bed| {
         rows = wait(
             bed,
-            ALIKE_LIMIT,
+            CONVERGENCE_TIMEOUT,
             "the new field, in as many rows on each node",
             |views| {
                 let rows = views.first()?.rows_of_next_version?;
@@ -142,10 +142,15 @@ fn expect_new_field(stage: &mut Stage) -> Result<()> {
     Ok(())
 }
 
-fn wait<T>(bed: &Bed, limit: Duration, what: &str, look: impl Fn(&[View]) -> Option<T>) -> Result<T> {
+fn wait<T>(
+    bed: &ChaosLab,
+    limit: Duration,
+    what: &str,
+    look: impl Fn(&[ClusterView]) -> Option<T>,
+) -> Result<T> {
     let deadline = Instant::now() + limit;
     loop {
-        let views: Vec<View> = views(bed)?.into_iter().map(|(_, view)| view).collect();
+        let views: Vec<ClusterView> = views(bed)?.into_iter().map(|(_, view)| view).collect();
         if let Some(found) = look(&views) {
             return Ok(found);
         }
@@ -155,12 +160,12 @@ fn wait<T>(bed: &Bed, limit: Duration, what: &str, look: impl Fn(&[View]) -> Opt
                 limit.as_secs()
             )));
         }
-        std::thread::sleep(POLL);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
 /// Returns each node's cluster status.
-fn views(bed: &Bed) -> Result<Vec<(u8, View)>> {
+fn views(bed: &ChaosLab) -> Result<Vec<(u8, ClusterView)>> {
     let nodes = bed.nodes.values();
-    nodes.map(|node| Ok((node.id, node.view()?))).collect()
+    nodes.map(|node| Ok((node.id, node.cluster_view()?))).collect()
 }

@@ -17,7 +17,7 @@ use holdfast_runtime::table::engine::{Step, TableEngine};
 
 use self::node::Node;
 use self::script::Script;
-use super::table::same_after_snapshot;
+use super::table::snapshot_round_trip;
 
 const ME: NodeId = NodeId::new(1);
 
@@ -27,10 +27,10 @@ const SNAPSHOT: u8 = 0x40;
 
 /// Each four bytes are one step; see [`Script::step`].
 pub fn run(input: &[u8]) {
-    play(input);
+    apply_script(input);
 }
 
-fn play(input: &[u8]) -> Table {
+fn apply_script(input: &[u8]) -> Table {
     let (replica, _) =
         Replica::open(ReplicaConfig::single(ME, 1), MemoryLog::new()).expect("an empty log opens");
     let (applying, forwarding) = Node::start(replica.table());
@@ -43,12 +43,12 @@ fn play(input: &[u8]) -> Table {
             commit(&mut engine, &mut script);
         }
         if operation & SNAPSHOT != 0 {
-            let table = same_after_snapshot(engine.replica().table());
+            let table = snapshot_round_trip(engine.replica().table());
             installer.replace(now(&table), &table);
         }
     }
     commit(&mut engine, &mut script);
-    let table = same_after_snapshot(engine.replica().table());
+    let table = snapshot_round_trip(engine.replica().table());
     installer.replace(now(&table), &table);
     let (started, _) = Node::start(&table);
     let [applied, installed, rebuilt] = [applying, lagging, started].map(|node| node.summary(&table));
@@ -87,7 +87,7 @@ mod tests {
     /// A script whose commands are all refused would find nothing.
     #[test]
     fn a_script_opens_sessions() {
-        let table = super::play(&[0, 0, 0, 0, 1, 0, 1, 0, 2, 0, 0x20, 1, 2, 1, 0x21, 2]);
+        let table = super::apply_script(&[0, 0, 0, 0, 1, 0, 1, 0, 2, 0, 0x20, 1, 2, 1, 0x21, 2]);
         assert_eq!((table.session_count(), table.outbox_len()), (2, 2));
     }
 }

@@ -28,7 +28,7 @@ pub fn run(datagram: &[u8]) {
     ];
     for context in contexts {
         match Message::decode(packet.body, &context) {
-            Ok(message) if message.message_type().is_some() => same_again(&message, packet.header),
+            Ok(message) if message.message_type().is_some() => assert_round_trip(&message, packet.header),
             Ok(_) => {}
             Err(fault) => drop((fault.reaction(), fault.to_string())),
         }
@@ -36,7 +36,7 @@ pub fn run(datagram: &[u8]) {
 }
 
 /// Checks that encoding and decoding a message gives the same message.
-fn same_again(message: &Message, header: header::ControlHeader) {
+fn assert_round_trip(message: &Message, header: header::ControlHeader) {
     let octets = message.encode(header, None);
     let Ok(Packet::Control(packet)) = decode(&octets) else {
         panic!("not a control message: {octets:02x?}")

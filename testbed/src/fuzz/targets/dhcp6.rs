@@ -3,7 +3,7 @@
 
 use std::net::Ipv6Addr;
 
-use holdfast_lns::ipv6::dhcp6::{ANSWER_MAX, Duid, Server, answer};
+use holdfast_lns::ipv6::dhcp6::{Duid, REPLY_BYTES_MAX, Server, build_reply};
 
 const ADVERTISE: u8 = 2;
 const REPLY: u8 = 7;
@@ -16,12 +16,12 @@ pub fn run(received: &[u8]) {
         link: "2001:db8:1::/64".parse().ok(),
         dns: &dns,
     };
-    let Ok(reply) = answer(&server, received) else {
+    let Ok(reply) = build_reply(&server, received) else {
         return;
     };
-    assert!(reply.len() <= ANSWER_MAX);
+    assert!(reply.len() <= REPLY_BYTES_MAX);
     assert!(matches!(reply[0], ADVERTISE | REPLY));
     assert_eq!(reply[1..4], received[1..4]);
     // A server must not respond to a server message.
-    assert!(answer(&server, &reply).is_err());
+    assert!(build_reply(&server, &reply).is_err());
 }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_dataplane::ethernet::frame::{Received, Tag};
-use holdfast_dataplane::ethernet::{Attachment, Circuit, CircuitEntry, Stations, Vlan};
+use holdfast_dataplane::ethernet::frame::{ReceivedFrame, Tag};
+use holdfast_dataplane::ethernet::{Attachment, Circuit, CircuitEntry, MacTable, Vlan};
 use holdfast_dataplane::offload::vnet::VnetHeader;
 
 const VLAN: u16 = 117;
@@ -25,7 +25,7 @@ pub fn run(input: &[u8]) {
             link_control: false,
             fixed: None,
             previous_cookie: None,
-            stations: Arc::new(Stations::new(1)),
+            stations: Arc::new(MacTable::new(1)),
         });
         if let Ok(length) = circuit.to_trunk(Duration::ZERO, frame, &mut out) {
             assert_eq!(
@@ -36,7 +36,7 @@ pub fn run(input: &[u8]) {
         }
         let mut bytes = frame.to_vec();
         let Some(Ok(received)) =
-            VnetHeader::decode(*offload).map(|offload| Received::new(&offload, &mut bytes))
+            VnetHeader::decode(*offload).map(|offload| ReceivedFrame::new(&offload, &mut bytes))
         else {
             continue;
         };

@@ -21,7 +21,7 @@ const ENTRIES: u64 = 60;
 /// The snapshot holds the entries up to this one.
 const SNAPSHOT: u64 = 20;
 /// The last entry that must survive. Damage to later entries looks like a torn write.
-const LONG_DURABLE: u64 = ENTRIES - 2;
+const LAST_GUARANTEED: u64 = ENTRIES - 2;
 const FRAME_HEADER: usize = 24;
 const FRAME_MAGIC: [u8; 4] = *b"HfR\xa7";
 
@@ -43,12 +43,12 @@ pub fn run(edits: &[u8]) {
         return;
     }
     assert!(
-        log.last_index() >= LONG_DURABLE,
+        log.last_index() >= LAST_GUARANTEED,
         "durable entries are gone, the last is {}",
         log.last_index()
     );
     if let Ok(entries) = entries {
-        for found in entries.iter().filter(|entry| entry.index <= LONG_DURABLE) {
+        for found in entries.iter().filter(|entry| entry.index <= LAST_GUARANTEED) {
             assert_eq!(*found, entry(found.index));
         }
     }
@@ -76,13 +76,13 @@ fn apply(files: &mut Files, edit: &[u8]) -> bool {
             .for_each(|octet| *octet ^= value),
         2 => octets[at..end].fill(value),
         3 => octets.truncate(at),
-        _ => return repair(&path.clone(), octets),
+        _ => return fix_checksums(&path.clone(), octets),
     }
     false
 }
 
 /// Writes the right checksum into every frame of a file.
-fn repair(path: &Path, octets: &mut [u8]) -> bool {
+fn fix_checksums(path: &Path, octets: &mut [u8]) -> bool {
     let name = path
         .file_name()
         .and_then(|name| name.to_str())
@@ -164,10 +164,10 @@ fn open(disk: MemoryDisk) -> Result<DiskLog, holdfast_cluster::log::LogError> {
         snapshot_octets_min: 0,
         disk: Arc::new(disk),
     };
-    DiskLog::open_with(&folder(), options)
+    DiskLog::open_with(&log_dir(), options)
 }
 
-fn folder() -> PathBuf {
+fn log_dir() -> PathBuf {
     std::env::temp_dir().join("log")
 }
 

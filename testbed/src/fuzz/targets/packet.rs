@@ -4,21 +4,21 @@
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
-use holdfast_dataplane::downlink::{self, Downlink, HEADROOM};
+use holdfast_dataplane::downlink::{self, DownlinkAction, HEADROOM};
 use holdfast_dataplane::filter::portal::Redirect;
-use holdfast_dataplane::filter::{Answer, Direction, Filter, FilterSet, MAX_ANSWER};
+use holdfast_dataplane::filter::{DenyReply, Direction, Filter, FilterSet, MAX_ANSWER};
 use holdfast_dataplane::fragment::Fragments;
 use holdfast_dataplane::icmp::{self, MAX_ERROR};
-use holdfast_dataplane::ip::View;
-use holdfast_dataplane::mppe::{Chain, Checkpoint};
+use holdfast_dataplane::ip::IpHeaderView;
+use holdfast_dataplane::mppe::{Checkpoint, KeyChain};
 use holdfast_dataplane::offload::split::finish_checksum;
 use holdfast_dataplane::offload::{Coalescer, Split, VnetHeader};
 use holdfast_dataplane::rate::Limits;
 use holdfast_dataplane::sequence::SendSequence;
-use holdfast_dataplane::uplink::{Policy, Uplink, classify, classify_passed};
+use holdfast_dataplane::uplink::{ShardPolicy, UplinkAction, classify, classify_forwarded};
 use holdfast_dataplane::{
-    Encapsulation, ForwardingTable, Magics, Protected, Pseudowire, SessionEntry, SessionShared, TableUpdate,
-    TunnelEntry, ecn, ipv6_gateway,
+    Encapsulation, ForwardingTable, MagicNumbers, Protected, Pseudowire, SessionEntry, SessionShared,
+    TableUpdate, TunnelEntry, ecn, ipv6_gateway,
 };
 use holdfast_protocol::v3::{Cookie, Format, Transport};
 use holdfast_protocol::{SessionId, TunnelId};
@@ -31,17 +31,17 @@ const MPPE_KEY: [u8; 16] = [7; 16];
 
 pub fn run(datagram: &[u8]) {
     for v3 in [None, Some(Transport::Udp), Some(Transport::Ip)] {
-        in_tunnel(v3, datagram);
+        fuzz_tunnel(v3, datagram);
     }
-    filtered(datagram);
-    large(datagram);
-    joined(datagram);
+    fuzz_filter(datagram);
+    fuzz_segmentation(datagram);
+    fuzz_coalescing(datagram);
 }
 
 /// Runs the input through both directions of a tunnel. `v3` is the transport if the tunnel uses L2TPv3.
-fn in_tunnel(v3: Option<Transport>, datagram: &[u8]) {
+fn fuzz_tunnel(v3: Option<Transport>, datagram: &[u8]) {
     let mut table = table(v3);
-    let policy = Policy {
+    let policy = ShardPolicy {
         shard: 0,
         shards: 1,
         own_address: Ipv4Addr::new(100, 64, 0, 1),
@@ -49,36 +49,38 @@ fn in_tunnel(v3: Option<Transport>, datagram: &[u8]) {
     };
     for has_tun in [true, false] {
         let mut octets = datagram.to_vec();
-        let policy = Policy { has_tun, ..policy };
+        let policy = ShardPolicy { has_tun, ..policy };
         match classify(&mut table, &policy, peer(v3), &mut octets, 1) {
-            Uplink::Packet { packet, .. } => {
-                let _ = ecn::carry(&mut octets[packet], 3);
+            UplinkAction::Packet { packet, .. } => {
+                let _ = ecn::propagate(&mut octets[packet], 3);
             }
-            Uplink::Echo { packet, .. } => {
-                let view = View::parse(&octets[packet.clone()]).expect("it was parsed");
+            UplinkAction::Echo { packet, .. } => {
+                let view = IpHeaderView::parse(&octets[packet.clone()]).expect("it was parsed");
                 if view.source.is_ipv6() {
                     let own = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1);
                     let length = ipv6_gateway::answer(&mut octets[packet.clone()], &view, own);
                     assert!(length.is_none_or(|length| length <= packet.len()));
                 }
             }
-            Uplink::LcpEcho { packet, .. } | Uplink::ForeignSource { packet, .. } => {
+            UplinkAction::LcpEcho { packet, .. } | UplinkAction::ForeignSource { packet, .. } => {
                 assert!(!octets[packet].is_empty())
             }
-            Uplink::Ppp { frame, .. } | Uplink::Early { frame, .. } => assert!(!octets[frame].is_empty()),
-            Uplink::Control { end, .. } => assert!(end <= octets.len()),
-            Uplink::Onward { frame, .. } | Uplink::Anchored { frame, .. } => {
+            UplinkAction::Ppp { frame, .. } | UplinkAction::Early { frame, .. } => {
+                assert!(!octets[frame].is_empty())
+            }
+            UplinkAction::Control { end, .. } => assert!(end <= octets.len()),
+            UplinkAction::Onward { frame, .. } | UplinkAction::Anchored { frame, .. } => {
                 assert!(frame.end <= octets.len())
             }
-            Uplink::Foreign { shard } => panic!("there is no shard {shard}"),
-            Uplink::Ethernet { .. } => panic!("there is no Ethernet pseudowire"),
-            Uplink::Drop(_) => {}
+            UplinkAction::Foreign { shard } => panic!("there is no shard {shard}"),
+            UplinkAction::Ethernet { .. } => panic!("there is no Ethernet pseudowire"),
+            UplinkAction::Drop(_) => {}
         }
     }
-    decrypted(&mut table, &policy, datagram);
+    fuzz_mppe(&mut table, &policy, datagram);
     // Also treat the input, with and without its tunnel headers, as a downstream packet.
-    down(&table, &policy, datagram);
-    down(&table, &policy, datagram.get(8..).unwrap_or_default());
+    fuzz_downstream(&table, &policy, datagram);
+    fuzz_downstream(&table, &policy, datagram.get(8..).unwrap_or_default());
 }
 
 fn peer(v3: Option<Transport>) -> SocketAddr {
@@ -86,22 +88,22 @@ fn peer(v3: Option<Transport>) -> SocketAddr {
 }
 
 /// Treats the input as an MPPE frame from inter-node forwarding: first unchanged, then correctly encrypted.
-fn decrypted(table: &mut ForwardingTable, policy: &Policy, content: &[u8]) {
+fn fuzz_mppe(table: &mut ForwardingTable, policy: &ShardPolicy, content: &[u8]) {
     let mut encrypted = [&[0, 0xfd, 0, 0], content].concat();
-    Chain::new(&MPPE_KEY).encrypt(&mut encrypted[2..]);
+    KeyChain::new(&MPPE_KEY).encrypt(&mut encrypted[2..]);
     for mut frame in [content.to_vec(), encrypted] {
-        if let Uplink::Packet { packet, .. } =
-            classify_passed(table, policy, (0x2002, ENCRYPTED), &mut frame, 1)
+        if let UplinkAction::Packet { packet, .. } =
+            classify_forwarded(table, policy, (0x2002, ENCRYPTED), &mut frame, 1)
         {
-            assert!(View::parse(&frame[packet]).is_ok());
+            assert!(IpHeaderView::parse(&frame[packet]).is_ok());
         }
     }
 }
 
 /// Runs the input through a filter that permits only some UDP and TCP. Any reply to a denied packet must be
 /// well formed.
-fn filtered(packet: &[u8]) {
-    let Ok(view) = View::parse(packet) else {
+fn fuzz_filter(packet: &[u8]) {
+    let Ok(view) = IpHeaderView::parse(packet) else {
         return;
     };
     let rules = [
@@ -109,7 +111,7 @@ fn filtered(packet: &[u8]) {
         "permit both tcp from any to any established",
     ];
     let rules = rules.map(|rule| rule.parse().expect("a rule")).to_vec();
-    let answer = Answer::Portal(Redirect::new("http://192.0.2.80/"));
+    let answer = DenyReply::Portal(Redirect::new("http://192.0.2.80/"));
     let set = FilterSet::Filters(vec![Arc::new(Filter::new(
         "garden",
         rules,
@@ -122,14 +124,14 @@ fn filtered(packet: &[u8]) {
     };
     let mut out = [0; MAX_ANSWER];
     if let Some(length) = denied.answer(&view, packet, None, &mut out) {
-        let told = View::parse(&out[..length]).expect("an answer is well formed");
+        let told = IpHeaderView::parse(&out[..length]).expect("an answer is well formed");
         assert_eq!((told.destination, told.length), (view.source, length));
     }
 }
 
 /// Coalesces a sequence of length-prefixed packets. The output must cover every packet and be splittable
 /// again.
-fn joined(input: &[u8]) {
+fn fuzz_coalescing(input: &[u8]) {
     let mut octets = input.to_vec();
     let mut coalescer = Coalescer::new(true, true);
     let (mut at, mut added) = (0, 0);
@@ -153,7 +155,7 @@ fn joined(input: &[u8]) {
 }
 
 /// Splits a GSO packet with a virtio header. The segments must be contiguous.
-fn large(input: &[u8]) {
+fn fuzz_segmentation(input: &[u8]) {
     let Some((header, packet)) = input.split_first_chunk() else {
         return;
     };
@@ -175,19 +177,19 @@ fn large(input: &[u8]) {
     assert!(done <= packet.len());
 }
 
-fn down(table: &ForwardingTable, policy: &Policy, packet: &[u8]) {
+fn fuzz_downstream(table: &ForwardingTable, policy: &ShardPolicy, packet: &[u8]) {
     let Ok((index, view)) = downlink::route(table, packet) else {
         return;
     };
     let session = table.session(index);
     let mut buffer = vec![0; HEADROOM];
     buffer.extend_from_slice(packet);
-    match downlink::judge(session, policy, &mut buffer[HEADROOM..], view) {
-        Downlink::Send(view) => {
+    match downlink::choose_action(session, policy, &mut buffer[HEADROOM..], view) {
+        DownlinkAction::Send(view) => {
             let sent = downlink::encapsulate(table, session, policy, &mut buffer, HEADROOM, view.length);
             assert!(sent.is_ok_and(|sent| sent.start < HEADROOM));
         }
-        Downlink::Fragment { view, mtu } => {
+        DownlinkAction::Fragment { view, mtu } => {
             let Some(mut fragments) = Fragments::new(&packet[..view.length], view.header, mtu) else {
                 return;
             };
@@ -196,10 +198,10 @@ fn down(table: &ForwardingTable, policy: &Policy, packet: &[u8]) {
                 assert!(length <= usize::from(mtu));
             }
         }
-        Downlink::TooBig { view, mtu } => {
+        DownlinkAction::TooBig { view, mtu } => {
             icmp::error(packet, &view, icmp::Error::TooBig(mtu), None, &mut [0; MAX_ERROR]);
         }
-        Downlink::Drop(_) => {}
+        DownlinkAction::Drop(_) => {}
     }
 }
 
@@ -265,7 +267,7 @@ fn table(v3: Option<Transport>) -> ForwardingTable {
             mppe: (session == ENCRYPTED).then(|| Box::new(Checkpoint::new(&MPPE_KEY, &MPPE_KEY))),
             filters: 0,
             limits: Limits::new((64_000, 0), (0, 0)),
-            magics: Magics { local: 7, peer: 9 },
+            magics: MagicNumbers { local: 7, peer: 9 },
             shared: Arc::new(SessionShared::new(1, SendSequence::new(0, 4096))),
         }));
     }

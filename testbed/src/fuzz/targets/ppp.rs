@@ -38,9 +38,9 @@ pub fn run(input: &[u8]) {
     });
     let mut now = Duration::ZERO;
     let mut link = Link::start(now, Arc::clone(&config), None, 1);
-    let mut sent = Sent {
+    let mut sent = PendingRequests {
         ms_chap: choice % 4 == 3,
-        ..Sent::default()
+        ..PendingRequests::default()
     };
     sent.drain(&mut link, now);
     for frame in chunks::chunks(input) {
@@ -64,7 +64,7 @@ pub fn run(input: &[u8]) {
 
 /// The link's most recent unanswered requests.
 #[derive(Default)]
-struct Sent {
+struct PendingRequests {
     request: Vec<u8>,
     /// The previous Configure-Request, if none has been acknowledged since.
     before: Vec<u8>,
@@ -73,13 +73,15 @@ struct Sent {
     ms_chap: bool,
 }
 
-impl Sent {
+impl PendingRequests {
     /// Handles the link's outputs as a session would.
     fn drain(&mut self, link: &mut Link, now: Duration) {
         while let Some(output) = link.poll_output() {
             match output {
-                Output::Frame(octets) => self.note(octets),
-                Output::Authenticate { serial, request } => link.verdict(now, serial, judge(&request)),
+                Output::Frame(octets) => self.record_frame(octets),
+                Output::Authenticate { serial, request } => {
+                    link.verdict(now, serial, accept_any_login(&request))
+                }
                 Output::Commit { serial, transition } => {
                     if let Transition::Open(row) = transition {
                         assert!(!row.ncps.is_empty(), "an open link has an open protocol");
@@ -92,7 +94,7 @@ impl Sent {
         }
     }
 
-    fn note(&mut self, octets: Vec<u8>) {
+    fn record_frame(&mut self, octets: Vec<u8>) {
         let frame = Frame::parse(&octets).expect("a frame of ours can be read");
         let code = frame.information.first();
         match (frame.protocol, code) {
@@ -128,7 +130,7 @@ impl Sent {
 }
 
 /// Runs the credential check, but accepts every login, because the fuzzer cannot guess a valid response.
-fn judge(request: &AuthRequest) -> Verdict {
+fn accept_any_login(request: &AuthRequest) -> Verdict {
     let accepted = request.verify(&Secret::new(*b"password"));
     let address = Ipv4Addr::new(100, 64, 0, 2);
     let ipcp = IpcpConfig {

@@ -1,7 +1,7 @@
 //! Fuzz target for RADIUS requests and replies. Nothing may panic, and every parsed packet must survive
 //! re-encoding.
 
-use holdfast_aaa::radius::reply::{self, Asked};
+use holdfast_aaa::radius::reply::{self, AccessRequestInfo};
 use holdfast_aaa::radius::{Builder, Code, Packet, verify_reply, verify_request};
 
 const SECRET: &[u8] = b"secret";
@@ -12,7 +12,7 @@ pub fn run(received: &[u8]) {
     let Ok(packet) = Packet::parse(received) else {
         return;
     };
-    let asked = Asked {
+    let asked = AccessRequestInfo {
         name: b"bob",
         user: "bob",
         ms_chap: false,

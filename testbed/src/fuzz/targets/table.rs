@@ -11,7 +11,7 @@ pub fn run(input: &[u8]) {
     if restore.part(input).is_ok()
         && let Ok(table) = restore.finish()
     {
-        same_after_snapshot(&table);
+        snapshot_round_trip(&table);
     }
     let Ok(batch) = ExtendedBatch::decode(input) else {
         return;
@@ -20,11 +20,11 @@ pub fn run(input: &[u8]) {
     let verdicts = table.apply_extended(1, batch.clone(), &mut Vec::new());
     assert_eq!(verdicts, twin.apply_extended(1, batch, &mut Vec::new()));
     assert_eq!(table.digest(), twin.digest());
-    same_after_snapshot(&table);
+    snapshot_round_trip(&table);
 }
 
 /// Snapshots and restores the table, checks that it is unchanged, and returns the copy.
-pub(super) fn same_after_snapshot(table: &Table) -> Table {
+pub(super) fn snapshot_round_trip(table: &Table) -> Table {
     let mut restore = Restore::default();
     let image = table.image();
     image

@@ -20,13 +20,13 @@ const LOCAL: Local = Local {
 pub fn run(input: &[u8]) {
     let mut messages = chunks::chunks(input);
     if let Some(connection) = messages.next().and_then(answer) {
-        play(connection, messages);
+        feed_messages(connection, messages);
     }
     let offer = Offer {
         digest: None,
         fallback: true,
     };
-    play(
+    feed_messages(
         Connection::initiate_v3(Settings::default(), Duration::ZERO, (TUNNEL, LOCAL), offer),
         chunks::chunks(input),
     );
@@ -49,7 +49,7 @@ fn answer(datagram: &[u8]) -> Option<Connection> {
     Connection::respond_v3(settings, None, Duration::ZERO, (TUNNEL, LOCAL), &request).ok()
 }
 
-fn play<'a>(mut connection: Connection, messages: impl Iterator<Item = &'a [u8]>) {
+fn feed_messages<'a>(mut connection: Connection, messages: impl Iterator<Item = &'a [u8]>) {
     let mut ids = (1..).filter_map(SessionId::new);
     for (step, message) in (1..).zip(messages) {
         let now = STEP * step;

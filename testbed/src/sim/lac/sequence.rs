@@ -32,7 +32,7 @@ impl Lac {
         snapshot.ns += (u16::MAX - snapshot.ns).min(DISCARDED_MAX - 1_000);
         self.line.connection = Connection::restore(self.settings.clone(), now, &snapshot);
         self.line.connection.probe(now);
-        self.settle(now);
+        self.process_events(now);
         self.tunnel()
     }
 

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use holdfast_aaa::accounting::sender::Command;
-use holdfast_aaa::accounting::{Closing, Key, Request, Sender};
+use holdfast_aaa::accounting::{Request, RequestKey, Sender, StopFinalizer};
 use holdfast_cluster::NodeId;
 use holdfast_cluster::commands::{Acknowledge, FinalTraffic, Finalize};
 use holdfast_cluster::limits::TRAFFIC_FINAL_FROM;
@@ -14,36 +14,36 @@ use holdfast_runtime::traffic::reports;
 
 use super::process::Process;
 use crate::sim::facts::Fact;
-use crate::sim::rng::Dice;
+use crate::sim::rng::SimRng;
 
 /// Ticks between two accounting rounds.
-const LOOK_TICKS: u64 = 10;
+const POLL_TICKS: u64 = 10;
 /// Maximum ticks for which a request is in flight, including retransmissions.
 const FLIGHT_TICKS: u64 = 100;
 /// Ticks after which an accounting proposal is considered lost.
-const VERDICT_TICKS: u64 = 300;
+const PROPOSAL_TIMEOUT_TICKS: u64 = 300;
 /// Probability, per mille, that a request is lost despite retransmissions. Responses are lost with the same
 /// probability.
-const LOST: u64 = 250;
+const LOSS_PER_MILLE: u64 = 250;
 
 /// The RADIUS server group that receives all records.
 const GROUP: &str = "isp";
 
 #[derive(Debug)]
-struct Flight {
+struct InFlightRequest {
     lands_at: u64,
-    key: Key,
+    key: RequestKey,
     request: Request,
 }
 
 /// Accounting state of one process.
 #[derive(Debug)]
-pub(super) struct Books {
+pub(super) struct AccountingState {
     sender: Sender,
-    closing: Closing,
+    closing: StopFinalizer,
     cursor: u64,
     groups: Vec<Ownership>,
-    flights: Vec<Flight>,
+    flights: Vec<InFlightRequest>,
     /// Pending `Acknowledge` proposals, each with the tick at which it times out. `told` holds the `Finalize`
     /// proposals.
     asked: Vec<(u64, Vec<u64>)>,
@@ -51,14 +51,14 @@ pub(super) struct Books {
     /// No request is lost after this time, so a record that is undelivered at the end of the run is a real
     /// failure.
     well_from: Duration,
-    dice: Dice,
+    dice: SimRng,
 }
 
-impl Books {
-    pub(super) fn new(dice: Dice, well_from: Duration) -> Self {
+impl AccountingState {
+    pub(super) fn new(dice: SimRng, well_from: Duration) -> Self {
         Self {
             sender: Sender::default(),
-            closing: Closing::default(),
+            closing: StopFinalizer::default(),
             cursor: 0,
             groups: Vec::new(),
             flights: Vec::new(),
@@ -75,14 +75,14 @@ impl Process {
         if self.counters.is_billing {
             self.begin_counting();
         }
-        if !self.ticks.is_multiple_of(LOOK_TICKS) {
+        if !self.ticks.is_multiple_of(POLL_TICKS) {
             return;
         }
         self.read_outbox();
         self.close_stops();
         self.finalize_stops();
-        self.hear_of_proposals();
-        self.land_requests();
+        self.check_proposals();
+        self.complete_requests();
         self.send_requests();
     }
 
@@ -107,7 +107,7 @@ impl Process {
         for owed in records {
             self.books.closing.note_record(self.now, &owed);
             if self.owns(owed.tunnel.group()) {
-                let Books { sender, closing, .. } = &mut self.books;
+                let AccountingState { sender, closing, .. } = &mut self.books;
                 sender.owe(self.now, &owed, Some(GROUP));
                 closing.request_counters(self.now, sender, owed.sequence);
             }
@@ -153,7 +153,10 @@ impl Process {
         let by_log = self.runtime.table.replica().table().version() >= TRAFFIC_FINAL_FROM;
         for FinalTraffic { sequence, traffic } in &records {
             match by_log {
-                true => self.books.told.push((self.ticks + VERDICT_TICKS, *sequence)),
+                true => self
+                    .books
+                    .told
+                    .push((self.ticks + PROPOSAL_TIMEOUT_TICKS, *sequence)),
                 false => self.books.sender.finalize(*sequence, traffic.unwrap_or_default()),
             }
         }
@@ -181,10 +184,10 @@ impl Process {
     }
 
     /// Checks the table for the results of pending proposals.
-    fn hear_of_proposals(&mut self) {
+    fn check_proposals(&mut self) {
         let table = self.runtime.table.replica().table();
         let (ticks, now) = (self.ticks, self.now);
-        let Books {
+        let AccountingState {
             sender,
             closing,
             asked,
@@ -210,16 +213,16 @@ impl Process {
         });
     }
 
-    fn land_requests(&mut self) {
+    fn complete_requests(&mut self) {
         let ticks = self.ticks;
-        let landed: Vec<Flight> = self
+        let landed: Vec<InFlightRequest> = self
             .books
             .flights
             .extract_if(.., |flight| flight.lands_at <= ticks)
             .collect();
         for flight in landed {
             let lost = if self.world < self.books.well_from {
-                LOST
+                LOSS_PER_MILLE
             } else {
                 0
             };
@@ -246,7 +249,7 @@ impl Process {
             match command {
                 Command::Send { key, request, .. } => {
                     let lands_at = self.ticks + 1 + self.books.dice.below(FLIGHT_TICKS);
-                    self.books.flights.push(Flight {
+                    self.books.flights.push(InFlightRequest {
                         lands_at,
                         key,
                         request,
@@ -255,7 +258,7 @@ impl Process {
                 Command::Acknowledge(sequences) => {
                     self.books
                         .asked
-                        .push((self.ticks + VERDICT_TICKS, sequences.clone()));
+                        .push((self.ticks + PROPOSAL_TIMEOUT_TICKS, sequences.clone()));
                     self.propose(Acknowledge { sequences });
                 }
             }

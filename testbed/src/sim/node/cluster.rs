@@ -11,16 +11,16 @@ use holdfast_control::engine::session_commands;
 use holdfast_protocol::TunnelId;
 use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::v3::Transport;
-use holdfast_runtime::members::remote_session_commands::{RemoteOrder, StillThere};
+use holdfast_runtime::members::remote_session_commands::{EchoAnswered, RemoteCommand};
 use holdfast_runtime::members::{ClusterView, relay_codec};
 use holdfast_runtime::peers::{Frame, Relay, StreamPauses};
 use holdfast_runtime::table::ReplyTo;
-use holdfast_runtime::table::thread::failure_detector::{Own, rules};
+use holdfast_runtime::table::thread::failure_detector::{LocalStatus, rules};
 use holdfast_runtime::traffic::Totals;
-use holdfast_runtime::traffic::exchange::Exchange;
+use holdfast_runtime::traffic::exchange::CounterExchange;
 
-use super::process::{Out, Process};
-use super::wire::Wire;
+use super::process::{Process, ProcessOutput};
+use super::wire::NodeMessage;
 use crate::sim::facts::Fact;
 use crate::sim::setup::Setup;
 
@@ -29,13 +29,13 @@ use crate::sim::setup::Setup;
 pub(super) struct Cluster {
     pub(super) isolation_limit: Duration,
     is_billing: bool,
-    exchange: Arc<Exchange>,
-    known: Mutex<Known>,
+    exchange: Arc<CounterExchange>,
+    known: Mutex<ClusterState>,
 }
 
 /// What the failure detector has published at its last tick, and the frames that wait to be sent.
 #[derive(Debug, Default)]
-struct Known {
+struct ClusterState {
     others: BTreeSet<NodeId>,
     fresh_until: Duration,
     timers: Timers,
@@ -45,7 +45,7 @@ struct Known {
 }
 
 impl Cluster {
-    pub(super) fn new(setup: &Setup, exchange: Arc<Exchange>) -> Self {
+    pub(super) fn new(setup: &Setup, exchange: Arc<CounterExchange>) -> Self {
         Self {
             isolation_limit: setup.isolation_limit,
             is_billing: setup.billing,
@@ -54,7 +54,7 @@ impl Cluster {
         }
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
+    fn known(&self) -> MutexGuard<'_, ClusterState> {
         self.known.lock().expect("one thread")
     }
 }
@@ -109,12 +109,13 @@ impl ClusterView for Cluster {
     }
 
     fn order_all(&self, order: &[u8]) {
-        let Known { others, frames, .. } = &mut *self.known();
+        let ClusterState { others, frames, .. } = &mut *self.known();
         frames.extend(others.iter().map(|to| (*to, Frame::Order(order.to_vec()))));
     }
 }
 
-/// How often this process may still relay each message: once for each copy that came from a LAC, or that was relayed to it as the owner.
+/// How often this process may still relay each message: once for each copy that came from a LAC, or that was
+/// relayed to it as the owner.
 #[derive(Debug, Default)]
 pub(super) struct Relayable(HashMap<Vec<u8>, u32>);
 
@@ -147,7 +148,7 @@ impl Relayable {
 
 impl Process {
     /// Processes a message from another node.
-    pub fn on_wire(&mut self, from: u64, wire: Wire) {
+    pub fn on_wire(&mut self, from: u64, wire: NodeMessage) {
         if wire.is_stream() {
             self.note_stream(from);
         }
@@ -157,11 +158,12 @@ impl Process {
             pauses.note_frame(self.now);
         }
         match wire {
-            Wire::Beat => return,
-            Wire::Relay(relay) if pauses.is_stale(&relay) => return,
-            Wire::Raft(octets) => self.inbox.push_back(super::table::Input::Message(octets)),
-            Wire::Probe(probe) | Wire::StreamProbe(probe) => {
-                // Decoding every probe twice would slow the simulation down, and only a node without a lease needs this.
+            NodeMessage::Beat => return,
+            NodeMessage::Relay(relay) if pauses.is_stale(&relay) => return,
+            NodeMessage::Raft(octets) => self.inbox.push_back(super::table::Input::Message(octets)),
+            NodeMessage::Probe(probe) | NodeMessage::StreamProbe(probe) => {
+                // Decoding every probe twice would slow the simulation down, and only a node without a lease
+                // needs this.
                 if self.cluster.fresh_until() <= self.now {
                     self.pulse.stand_ins.note(self.now, NodeId::new(from), &probe);
                 }
@@ -169,16 +171,18 @@ impl Process {
                 let _ = self.liveness.handle_message(self.now, NodeId::new(from), &probe);
                 return self.send_probes();
             }
-            Wire::Relay(relay) => self.on_relay(relay),
-            Wire::Passed(passed) => self.runtime.handle_passed(passed),
-            Wire::Order(order) => match (RemoteOrder::decode(&order), StillThere::decode(&order)) {
-                (Some(order), _) => session_commands::carry_out(&self.runtime.shared, &order),
-                (None, Some(StillThere(ids))) => self.runtime.shared.table.published().signs.note(ids),
-                (None, None) => panic!("an unknown order: {order:?}"),
-            },
-            Wire::Tallies(message) => self.on_tallies(NodeId::new(from), &message),
-            Wire::Connected => self.counters.exchange.resynchronize(NodeId::new(from)),
-            Wire::Counters(report) => self.counters.take_report(from, &report),
+            NodeMessage::Relay(relay) => self.on_relay(relay),
+            NodeMessage::Passed(passed) => self.runtime.handle_passed(passed),
+            NodeMessage::Order(order) => {
+                match (RemoteCommand::decode(&order), EchoAnswered::decode(&order)) {
+                    (Some(order), _) => session_commands::execute(&self.runtime.shared, &order),
+                    (None, Some(EchoAnswered(ids))) => self.runtime.shared.table.published().signs.note(ids),
+                    (None, None) => panic!("an unknown order: {order:?}"),
+                }
+            }
+            NodeMessage::Tallies(message) => self.on_tallies(NodeId::new(from), &message),
+            NodeMessage::Connected => self.counters.exchange.resynchronize(NodeId::new(from)),
+            NodeMessage::Counters(report) => self.counters.take_report(from, &report),
         }
         self.drain();
     }
@@ -202,15 +206,15 @@ impl Process {
         let frames = std::mem::take(&mut self.cluster.known().frames);
         for (to, frame) in frames {
             let wire = match frame {
-                Frame::Order(order) => Wire::Order(order),
-                Frame::Passed(passed) => Wire::Passed(passed),
+                Frame::Order(order) => NodeMessage::Order(order),
+                Frame::Passed(passed) => NodeMessage::Passed(passed),
                 Frame::Relay(relay) => {
                     let before = u32::from(!self.relayable.take(&relay.octets));
                     self.fact(Fact::Relayed {
                         node: self.id,
                         before,
                     });
-                    Wire::Relay(relay)
+                    NodeMessage::Relay(relay)
                 }
                 other => panic!("the engines send no {other:?}"),
             };
@@ -218,9 +222,9 @@ impl Process {
         }
     }
 
-    pub(super) fn send(&mut self, to: NodeId, wire: Wire) {
+    pub(super) fn send(&mut self, to: NodeId, wire: NodeMessage) {
         let (to, after) = (to.get(), Duration::ZERO);
-        self.out.push(Out::Wire { to, after, wire });
+        self.out.push(ProcessOutput::Wire { to, after, wire });
     }
 
     /// Returns the other members that are alive.
@@ -234,7 +238,7 @@ impl Process {
             self.liveness.handle_verdict(from, applied);
         }
         let timers = self.replica().table().timers();
-        let own = Own {
+        let own = LocalStatus {
             incarnation: self.runtime.shared.table.published().incarnation(),
             applied: self.runtime.table.handed_out(),
             health: self.pulse.health,
@@ -253,15 +257,15 @@ impl Process {
         (known.timers, known.horizon) = (timers, self.liveness.horizon());
         known.applied = self.liveness.applied();
         drop(known);
-        self.give_away_groups();
+        self.reassign_groups();
     }
 
     fn send_probes(&mut self) {
         while let Some(output) = self.liveness.poll_output() {
             match output {
                 liveness::Output::Send { to, octets } => {
-                    self.send(to, Wire::Probe(octets.clone()));
-                    self.send(to, Wire::StreamProbe(octets));
+                    self.send(to, NodeMessage::Probe(octets.clone()));
+                    self.send(to, NodeMessage::StreamProbe(octets));
                 }
                 liveness::Output::Lonely(lonely) => self.lonely = lonely,
                 liveness::Output::Down(_) | liveness::Output::Back(_) => {}
@@ -270,7 +274,7 @@ impl Process {
     }
 
     /// On the leader, reassigns unowned groups and the groups of nodes that are down or degraded.
-    fn give_away_groups(&mut self) {
+    fn reassign_groups(&mut self) {
         let due = self.liveness.reassign(self.now, &self.groups, &self.witnesses);
         let term = self.replica().leadership().term;
         for reassign in due {

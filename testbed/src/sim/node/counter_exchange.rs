@@ -1,20 +1,22 @@
-//! The exchange of counters between members, with queries for Stops and Interim-Updates, and one unreliable disk.
+//! The exchange of counters between members, with queries for Stops and Interim-Updates, and one unreliable
+//! disk.
 //!
-//! Only runs with [`Setup::billing`](crate::sim::Setup::billing) have it. The others use the previous release's reports.
+//! Only runs with [`Setup::billing`](crate::sim::Setup::billing) have it. The others use the previous
+//! release's reports.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
-use holdfast_runtime::peers::limits::SILENCE_MAX;
-use holdfast_runtime::traffic::counter_files::Figures;
+use holdfast_runtime::peers::limits::READ_TIMEOUT;
+use holdfast_runtime::traffic::counter_files::CounterFiles;
 use holdfast_runtime::traffic::exchange::{Peer, Query};
 use holdfast_runtime::traffic::tally::{Incarnation, total};
 use holdfast_runtime::traffic::{Sums, Totals};
 
 use super::process::Process;
-use super::wire::Wire;
-use crate::sim::facts::{Billing, Fact};
+use super::wire::NodeMessage;
+use crate::sim::facts::{BillingEvent, Fact};
 
 /// This node's counter files are often cut short, and its disk is often too full for them.
 pub const UNRELIABLE_DISK: u64 = 1;
@@ -63,21 +65,21 @@ impl Process {
             },
         ));
         self.counters.state.has_begun = true;
-        self.billing(Billing::Began);
+        self.billing(BillingEvent::Began);
     }
 
     /// A stream that was silent for long has been connected again, and may have lost messages.
     pub(super) fn note_stream(&mut self, from: u64) {
         let before = self.counters.state.heard_at.insert(from, self.now);
-        if self.counters.is_billing && before.is_none_or(|at| at + SILENCE_MAX < self.now) {
-            self.send(NodeId::new(from), Wire::Connected);
+        if self.counters.is_billing && before.is_none_or(|at| at + READ_TIMEOUT < self.now) {
+            self.send(NodeId::new(from), NodeMessage::Connected);
         }
     }
 
     pub(super) fn on_tallies(&mut self, from: NodeId, message: &[u8]) {
         let handled = self.counters.exchange.handle_message(self.now, from, message);
         for reply in handled.expect("a node has encoded it").replies {
-            self.send(from, Wire::Tallies(reply));
+            self.send(from, NodeMessage::Tallies(reply));
         }
     }
 
@@ -86,13 +88,13 @@ impl Process {
         let (exchange, peers) = (self.counters.exchange.clone(), self.peers());
         exchange
             .freshness
-            .expect(self.now, &peers, self.cluster.isolation_limit + 2 * INTERVAL);
+            .set_members(self.now, &peers, self.cluster.isolation_limit + 2 * INTERVAL);
         let plan = exchange.plan(self.now, &peers);
-        let Figures { text, others, sums } = self.counters.figures(ids);
+        let CounterFiles { text, others, sums } = self.counters.figures(ids);
         let before = std::mem::take(&mut self.counters.state.reported);
         for (peer, scope) in &plan.recipients {
             for message in exchange.report(&plan, *scope, &sums, &before) {
-                self.send(peer.node, Wire::Tallies(message));
+                self.send(peer.node, NodeMessage::Tallies(message));
             }
         }
         if !self.counters.state.is_disk_full {
@@ -106,7 +108,7 @@ impl Process {
                     .by_node()
                     .map(|parts| (parts[0].node.get(), total(parts).rx_octets))
                     .collect();
-                self.billing(Billing::Stored {
+                self.billing(BillingEvent::Stored {
                     id: id.clone(),
                     by_node,
                 });
@@ -174,7 +176,7 @@ impl Process {
             match (purpose, exchange.finish(query)) {
                 (Purpose::Stop(sequence, id, closed), true) => {
                     let octets = self.counters.all(&id).rx_octets;
-                    self.billing(Billing::Stop {
+                    self.billing(BillingEvent::Stop {
                         id,
                         octets,
                         heard,
@@ -187,7 +189,7 @@ impl Process {
                     proposed
                         .retain(|(id, totals)| has_majority && exchange.reports.tally(id).billed == *totals);
                     for (id, totals) in proposed {
-                        self.billing(Billing::Interim {
+                        self.billing(BillingEvent::Interim {
                             id,
                             octets: totals.rx_octets,
                             heard: heard.clone(),
@@ -199,7 +201,7 @@ impl Process {
         stops
     }
 
-    pub(super) fn billing(&mut self, what: Billing) {
+    pub(super) fn billing(&mut self, what: BillingEvent) {
         self.fact(Fact::Billing { node: self.id, what });
     }
 
@@ -211,9 +213,9 @@ impl Process {
         for node in query.recipients() {
             messages
                 .iter()
-                .for_each(|message| self.send(node, Wire::Tallies(message.clone())));
+                .for_each(|message| self.send(node, NodeMessage::Tallies(message.clone())));
         }
-        self.billing(Billing::Asked {
+        self.billing(BillingEvent::Asked {
             ids,
             is_for_stop: matches!(purpose, Purpose::Stop(..)),
         });
@@ -227,7 +229,7 @@ impl Process {
         let members = self.replica().members();
         let peer = |node: NodeId| {
             let heard_at = self.counters.state.heard_at.get(&node.get());
-            let is_heard = heard_at.is_some_and(|at| self.now <= *at + SILENCE_MAX);
+            let is_heard = heard_at.is_some_and(|at| self.now <= *at + READ_TIMEOUT);
             Peer {
                 node,
                 is_connected: is_heard,

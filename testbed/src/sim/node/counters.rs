@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_cluster::records::AccountingKind;
-use holdfast_runtime::traffic::counter_files::Figures;
-use holdfast_runtime::traffic::exchange::Exchange;
+use holdfast_runtime::traffic::counter_files::CounterFiles;
+use holdfast_runtime::traffic::exchange::CounterExchange;
 use holdfast_runtime::traffic::tally::Incarnation;
 use holdfast_runtime::traffic::{Sums, Totals, reports};
 
 use super::process::Process;
-use super::wire::Wire;
-use crate::sim::facts::{Billing, Fact};
+use super::wire::NodeMessage;
+use crate::sim::facts::{BillingEvent, Fact};
 
 /// Ticks between two simulated packets.
 const PACKET_TICKS: u64 = 5;
@@ -23,9 +23,9 @@ const WRITE_TICKS: u64 = 500;
 
 /// The two counter files in a node's data directory. They survive restarts.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Files(Arc<Mutex<[String; 2]>>);
+pub(super) struct SimulatedFiles(Arc<Mutex<[String; 2]>>);
 
-impl Files {
+impl SimulatedFiles {
     pub(super) fn lock(&self) -> MutexGuard<'_, [String; 2]> {
         self.0.lock().expect("one thread")
     }
@@ -34,16 +34,16 @@ impl Files {
 /// Traffic counters of one process.
 #[derive(Debug)]
 pub(super) struct Counters {
-    pub(super) files: Files,
+    pub(super) files: SimulatedFiles,
     counted: BTreeMap<String, Totals>,
-    pub(super) exchange: Arc<Exchange>,
+    pub(super) exchange: Arc<CounterExchange>,
     pub(super) is_billing: bool,
     pub(super) state: super::counter_exchange::State,
 }
 
 impl Counters {
     /// Without billing, the process needs no incarnation, and reads its files at once.
-    pub(super) fn read(files: Files, node: NodeId, is_billing: bool) -> Self {
+    pub(super) fn read(files: SimulatedFiles, node: NodeId, is_billing: bool) -> Self {
         let counters = Self {
             files,
             counted: BTreeMap::new(),
@@ -78,8 +78,8 @@ impl Counters {
         self.exchange.reports.count(id, self.counted(id)).sum()
     }
 
-    pub(super) fn figures(&self, ids: &[String]) -> Figures {
-        Figures::of(
+    pub(super) fn figures(&self, ids: &[String]) -> CounterFiles {
+        CounterFiles::of(
             &self.exchange.reports,
             ids.iter().map(|id| (id.as_str(), self.counted(id))),
         )
@@ -113,14 +113,15 @@ impl Process {
             let ids: Vec<_> = self.session_ids();
             let at = self.dice.index(ids.len());
             if let Some(id) = ids.into_iter().nth(at) {
-                // This traffic is invented even for a cleared call. A received packet would tell an audit that it is alive.
+                // This traffic is invented even for a cleared call. A received packet would tell an audit
+                // that it is alive.
                 let packet = Totals {
                     tx_packets: 1,
                     rx_octets: 40 + self.dice.below(1400),
                     ..Totals::default()
                 };
                 if self.counters.is_billing {
-                    self.billing(Billing::Forwarded {
+                    self.billing(BillingEvent::Forwarded {
                         id: id.clone(),
                         octets: packet.rx_octets,
                     });
@@ -208,7 +209,7 @@ impl Process {
         for to in self.others() {
             frames
                 .iter()
-                .for_each(|frame| self.send(to, Wire::Counters(frame.clone())));
+                .for_each(|frame| self.send(to, NodeMessage::Counters(frame.clone())));
         }
     }
 }

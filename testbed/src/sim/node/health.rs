@@ -6,8 +6,8 @@ use holdfast_cluster::liveness::{Health, Monitor};
 use holdfast_cluster::ways::Extent;
 use holdfast_lns::ride_through::decision::{Decider, Forwarded, Mode, Observation};
 use holdfast_runtime::members::placement::best_reachability;
-use holdfast_runtime::members::{ClusterView, StandIns};
-use holdfast_runtime::table::thread::PULSE_LIMIT;
+use holdfast_runtime::members::{ClusterView, FailoverCandidates};
+use holdfast_runtime::table::thread::HANG_TIMEOUT;
 use holdfast_runtime::table::thread::failure_detector::rules::adapt_timers;
 
 use super::process::Process;
@@ -17,12 +17,12 @@ const DECISION_TICKS: u64 = 5;
 
 /// Health monitoring state of one process.
 #[derive(Debug, Default)]
-pub(super) struct Pulse {
+pub(super) struct HealthState {
     monitor: Monitor,
     /// The last tick, and the last one at which the table's thread did not wait for its disk.
     ticked: Option<(Duration, Duration)>,
     pub(super) health: Health,
-    pub(super) stand_ins: StandIns,
+    pub(super) stand_ins: FailoverCandidates,
     decider: Decider,
 }
 
@@ -35,7 +35,7 @@ impl Process {
             .monitor
             .handle_pause(if self.busy { ticked..now } else { table_ran..now });
         pulse.ticked = Some((now, if self.busy { table_ran } else { now }));
-        let is_hung = self.busy && ticked > table_ran + PULSE_LIMIT;
+        let is_hung = self.busy && ticked > table_ran + HANG_TIMEOUT;
         pulse.health = pulse.monitor.check(now, is_hung);
         self.liveness.set_health(pulse.health);
         !is_hung

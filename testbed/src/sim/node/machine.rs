@@ -10,23 +10,23 @@ use holdfast_config::Config;
 use holdfast_dataplane::ethernet::Vlan;
 use holdfast_telemetry::metrics::Metrics;
 
-use super::counters::Files;
-use super::process::{Installation, Out, Process};
+use super::counters::SimulatedFiles;
+use super::process::{Installation, Process, ProcessOutput};
 use super::reachability::Routes;
-use super::wire::Wire;
-use crate::sim::rng::Dice;
+use super::wire::NodeMessage;
+use crate::sim::rng::SimRng;
 use crate::sim::setup::Setup;
 
-/// After a pause of this length, a node drops queued PPP frames and SCCRQs. After `CONTROL_LIFE`, it drops
+/// After a pause of this length, a node drops queued PPP frames and SCCRQs. After `CONTROL_MAX_AGE`, it drops
 /// all queued control messages.
-const SETUP_LIFE: Duration = Duration::from_secs(1);
-const CONTROL_LIFE: Duration = Duration::from_secs(10);
+const SETUP_MAX_AGE: Duration = Duration::from_secs(1);
+const CONTROL_MAX_AGE: Duration = Duration::from_secs(10);
 /// After a longer pause, queued datagrams from other nodes are dropped.
-const STALE: Duration = Duration::from_millis(200);
+const PEER_DATAGRAM_MAX_AGE: Duration = Duration::from_millis(200);
 
 /// How a process ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Death {
+pub enum CrashKind {
     /// SIGKILL: all written data survives.
     Killed,
     /// Data that was not synced is lost.
@@ -35,9 +35,9 @@ pub enum Death {
 
 /// An input for a process.
 #[derive(Debug)]
-pub enum Arrival {
+pub enum ProcessInput {
     Datagram { from: SocketAddr, octets: Vec<u8> },
-    Wire { from: u64, wire: Wire },
+    Wire { from: u64, wire: NodeMessage },
     Resume { boot: u64 },
     Tick { boot: u64 },
 }
@@ -54,7 +54,7 @@ pub struct Machine {
     /// When its process started, and since when it has run without a pause.
     started: Duration,
     steady_since: Duration,
-    backlog: VecDeque<Arrival>,
+    backlog: VecDeque<ProcessInput>,
     routes: Routes,
     /// The local clock read `shown` at simulation time `at`, and drifts by `rate` ppm.
     at: Duration,
@@ -68,12 +68,12 @@ pub struct Machine {
     disk_stalled_until: Duration,
     /// Permanently out of service.
     retired: bool,
-    dice: Dice,
+    dice: SimRng,
 }
 
 impl Machine {
     pub fn new(id: u64, setup: &Setup, mut config: Arc<Config>, metrics: Arc<Metrics>) -> Self {
-        let mut dice = Dice::new(setup.seed, 0x1000 + id);
+        let mut dice = SimRng::new(setup.seed, 0x1000 + id);
         Arc::make_mut(&mut config).node.id = holdfast_cluster::NodeId::new(id);
         let disk = SimulatedDisk::new(setup.snapshot_entries);
         disk.set_sync_time(dice.between(Duration::from_micros(50), Duration::from_micros(1500)));
@@ -83,7 +83,7 @@ impl Machine {
                 config,
                 metrics,
                 disk,
-                files: Files::default(),
+                files: SimulatedFiles::default(),
             },
             process: None,
             boots: 0,
@@ -193,7 +193,7 @@ impl Machine {
     pub fn start(&mut self, now: Duration, setup: &Setup) -> u64 {
         self.boots += 1;
         (self.started, self.steady_since) = (now, now);
-        let dice = Dice::new(self.dice.seed(), self.boots);
+        let dice = SimRng::new(self.dice.seed(), self.boots);
         self.installed.disk.begin_turn(now);
         let clock = self.clock(now);
         self.process = Some(Process::start(
@@ -206,11 +206,11 @@ impl Machine {
         self.boots
     }
 
-    pub fn die(&mut self, now: Duration, death: Death) {
+    pub fn die(&mut self, now: Duration, death: CrashKind) {
         self.process = None;
         self.stopped = None;
         self.backlog.clear();
-        if death == Death::PowerLoss {
+        if death == CrashKind::PowerLoss {
             let dice = &mut self.dice;
             self.installed.disk.lose_power(now, |most| dice.index(most + 1));
         }
@@ -224,7 +224,7 @@ impl Machine {
 
     /// Resumes a paused process and delivers its backlog. Datagrams are dropped if the pause was too long;
     /// stream data is always delivered.
-    pub fn resume(&mut self, now: Duration) -> Vec<Out> {
+    pub fn resume(&mut self, now: Duration) -> Vec<ProcessOutput> {
         let Some(since) = self.stopped.take() else {
             return Vec::new();
         };
@@ -233,13 +233,15 @@ impl Machine {
         let mut out = Vec::new();
         for arrival in std::mem::take(&mut self.backlog) {
             let thrown_away = match &arrival {
-                Arrival::Datagram { octets, .. } => match octets[..] {
+                ProcessInput::Datagram { octets, .. } => match octets[..] {
                     // A control message with a tunnel ID.
-                    [0x80..=0xff, _, _, _, high, low, ..] if [high, low] != [0, 0] => stopped >= CONTROL_LIFE,
-                    _ => stopped >= SETUP_LIFE,
+                    [0x80..=0xff, _, _, _, high, low, ..] if [high, low] != [0, 0] => {
+                        stopped >= CONTROL_MAX_AGE
+                    }
+                    _ => stopped >= SETUP_MAX_AGE,
                 },
-                Arrival::Wire { wire, .. } => stopped > STALE && !wire.is_stream(),
-                Arrival::Resume { .. } | Arrival::Tick { .. } => false,
+                ProcessInput::Wire { wire, .. } => stopped > PEER_DATAGRAM_MAX_AGE && !wire.is_stream(),
+                ProcessInput::Resume { .. } | ProcessInput::Tick { .. } => false,
             };
             if !thrown_away {
                 out.extend(self.handle(now, arrival));
@@ -249,11 +251,11 @@ impl Machine {
     }
 
     /// Runs an operator's command on the process, unless it is paused or dead.
-    pub fn order<R>(
+    pub fn run_command<R>(
         &mut self,
         now: Duration,
         order: impl FnOnce(&mut Process) -> R,
-    ) -> Option<(R, Vec<Out>)> {
+    ) -> Option<(R, Vec<ProcessOutput>)> {
         let clock = self.clock(now);
         let process = self.process.as_mut().filter(|_| self.stopped.is_none())?;
         process.set_time(now, clock, self.epoch + clock);
@@ -262,12 +264,12 @@ impl Machine {
     }
 
     /// Delivers an input and returns the outputs. A paused process queues the input, and a dead one drops it.
-    pub fn handle(&mut self, now: Duration, arrival: Arrival) -> Vec<Out> {
+    pub fn handle(&mut self, now: Duration, arrival: ProcessInput) -> Vec<ProcessOutput> {
         let clock = self.clock(now);
         let Some(process) = &mut self.process else {
             return Vec::new();
         };
-        if let Arrival::Resume { boot } | Arrival::Tick { boot } = arrival
+        if let ProcessInput::Resume { boot } | ProcessInput::Tick { boot } = arrival
             && boot != process.boot()
         {
             return Vec::new();
@@ -278,9 +280,9 @@ impl Machine {
                 !self
                     .backlog
                     .iter()
-                    .any(|earlier| matches!(earlier, Arrival::Tick { .. }))
+                    .any(|earlier| matches!(earlier, ProcessInput::Tick { .. }))
             };
-            if !matches!(arrival, Arrival::Tick { .. }) || first_tick() {
+            if !matches!(arrival, ProcessInput::Tick { .. }) || first_tick() {
                 self.backlog.push_back(arrival);
             }
             return Vec::new();
@@ -289,10 +291,10 @@ impl Machine {
         process.set_shortest_timeout(self.shortest_timeout);
         process.disk_stalled_until = self.disk_stalled_until;
         match arrival {
-            Arrival::Datagram { from, octets } => process.on_datagram(from, octets),
-            Arrival::Wire { from, wire } => process.on_wire(from, wire),
-            Arrival::Resume { .. } => process.on_resume(),
-            Arrival::Tick { .. } => process.on_tick(self.routes),
+            ProcessInput::Datagram { from, octets } => process.on_datagram(from, octets),
+            ProcessInput::Wire { from, wire } => process.on_wire(from, wire),
+            ProcessInput::Resume { .. } => process.on_resume(),
+            ProcessInput::Tick { .. } => process.on_tick(self.routes),
         }
         process.take_out()
     }

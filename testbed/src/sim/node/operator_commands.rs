@@ -82,7 +82,7 @@ impl Process {
     }
 
     /// Makes a witness give up the leadership, which it should hold only while no other node can.
-    pub(super) fn lead_as_witness(&mut self) {
+    pub(super) fn step_down_if_witness(&mut self) {
         let leads_as_witness = self.witnesses.contains(&self.node()) && self.replica().leadership().is_self;
         if self.witness_leadership.tick(leads_as_witness) {
             self.inbox.push_back(Input::PassLead { at_once: true });

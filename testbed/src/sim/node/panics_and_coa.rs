@@ -7,35 +7,37 @@ use holdfast_control::engine::session_commands;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::session_change::Change;
 use holdfast_protocol::SessionIds;
-use holdfast_runtime::members::remote_session_commands::{Outcome, RemoteOrder};
-use holdfast_runtime::messages::{SessionOrder, ShardInput, TunnelOrder};
+use holdfast_runtime::members::remote_session_commands::{Outcome, RemoteCommand};
+use holdfast_runtime::messages::{SessionCommand, ShardInput, TunnelCommand};
 use holdfast_telemetry::metrics::Counter;
 
 use super::process::Process;
 use crate::sim::facts::Fact;
-use crate::sim::rng::Dice;
+use crate::sim::rng::SimRng;
 
 /// Ticks after which an unfinished CoA or Disconnect request is sent again.
 const REPEAT_TICKS: u64 = 25;
 
 impl Process {
     /// Returns a description, or `None` if this process has no session.
-    pub fn panic_a_session(&mut self, dice: &mut Dice) -> Option<String> {
+    pub fn panic_a_session(&mut self, dice: &mut SimRng) -> Option<String> {
         let ids = dice.pick(&self.runtime.sessions().collect::<Vec<_>>())?;
-        self.runtime.shared.order_session(ids, SessionOrder::InjectPanic);
+        self.runtime
+            .shared
+            .order_session(ids, SessionCommand::InjectPanic);
         self.drain();
         Some(format!("session {}/{} panics", ids.0, ids.1))
     }
 
     /// Injects a random panic or request. Returns a description, or `None` if there is no session.
-    pub fn meddle(&mut self, dice: &mut Dice) -> Option<String> {
+    pub fn inject_panic_or_coa(&mut self, dice: &mut SimRng) -> Option<String> {
         let shared = self.runtime.shared.clone();
         let own: Vec<_> = self.runtime.sessions().collect();
         let what = match dice.below(10) {
             0..3 => self.panic_a_session(dice)?,
             3..5 => {
                 let (tunnel, _) = dice.pick(&own)?;
-                shared.order_tunnel(tunnel, TunnelOrder::InjectPanic);
+                shared.order_tunnel(tunnel, TunnelCommand::InjectPanic);
                 format!("tunnel {tunnel} panics")
             }
             5 => {
@@ -43,14 +45,14 @@ impl Process {
                 shared.shard_of(tunnel).send(ShardInput::InjectPanic);
                 format!("the shard of tunnel {tunnel} panics")
             }
-            kind => self.receive_order(dice, kind == 6)?,
+            kind => self.inject_coa_request(dice, kind == 6)?,
         };
         self.drain();
         Some(what)
     }
 
     /// The number of CoA and Disconnect requests that this process has not answered.
-    pub fn pending_orders(&self) -> usize {
+    pub fn pending_coa_requests(&self) -> usize {
         self.orders.len()
     }
 
@@ -74,14 +76,14 @@ impl Process {
     }
 
     /// Injects a CoA or Disconnect request for a random session of any node.
-    fn receive_order(&mut self, dice: &mut Dice, disconnects: bool) -> Option<String> {
+    fn inject_coa_request(&mut self, dice: &mut SimRng, disconnects: bool) -> Option<String> {
         let online = self.online();
         let (ids, row) = online.get(dice.index(online.len()))?;
         let change = Change {
             rate_down: (!disconnects).then(|| 1_000_000 + dice.below(1_000_000)),
             ..Change::default()
         };
-        let order = RemoteOrder::new(*ids, row, change, disconnects);
+        let order = RemoteCommand::new(*ids, row, change, disconnects);
         if disconnects {
             self.fact(Fact::DisconnectOrdered {
                 serial: row.call_serial,
@@ -94,7 +96,7 @@ impl Process {
     }
 
     /// Answers the requests that are done, and repeats the others.
-    pub(super) fn repeat_orders(&mut self) {
+    pub(super) fn retry_coa_requests(&mut self) {
         let (shared, is_due) = (&self.runtime.shared, self.ticks.is_multiple_of(REPEAT_TICKS));
         self.orders.retain(|order| {
             let outcome = session_commands::outcome(shared, order);

@@ -14,39 +14,43 @@ use holdfast_cluster::table::Ownership;
 use holdfast_cluster::{NodeId, Replica, ReplicaConfig};
 use holdfast_config::Config;
 use holdfast_protocol::{Group, SessionIds};
-use holdfast_runtime::members::remote_session_commands::RemoteOrder;
+use holdfast_runtime::members::remote_session_commands::RemoteCommand;
 use holdfast_runtime::peers::StreamPauses;
 use holdfast_runtime::table::ReplyTo;
-use holdfast_runtime::table::thread::failure_detector::rules::{WitnessLeadership, voting};
+use holdfast_runtime::table::thread::failure_detector::rules::{WitnessLeadership, to_liveness_members};
 use holdfast_telemetry::metrics::Metrics;
 
-use super::accounting::Books;
+use super::accounting::AccountingState;
 use super::cluster::{Cluster, Relayable};
-use super::counters::{Counters, Files};
-use super::health::Pulse;
+use super::counters::{Counters, SimulatedFiles};
+use super::health::HealthState;
 use super::radius::Radius;
-use super::reachability::{Routes, Watch};
+use super::reachability::{ReachabilityWatcher, Routes};
 use super::reclaim::ReclaimTask;
 use super::table::{Input, Outbox};
-use super::trunks::Cables;
-use super::wire::Wire;
+use super::trunks::TrunkSchedule;
+use super::wire::NodeMessage;
 use crate::sim::Bug;
-use crate::sim::facts::{About, Fact};
-use crate::sim::rng::Dice;
-use crate::sim::runtime::{Event, Runtime, Start};
+use crate::sim::facts::{DatagramOrigin, Fact};
+use crate::sim::rng::SimRng;
+use crate::sim::runtime::{Event, Runtime, RuntimeParams};
 use crate::sim::setup::Setup;
 
 /// An output of a process, which the simulation carries out.
 #[derive(Debug)]
-pub enum Out {
+pub enum ProcessOutput {
     /// A datagram for a LAC.
     Datagram {
         to: SocketAddr,
         octets: Vec<u8>,
-        about: About,
+        about: DatagramOrigin,
     },
     /// A message for another node, to be sent after the delay `after`.
-    Wire { to: u64, after: Duration, wire: Wire },
+    Wire {
+        to: u64,
+        after: Duration,
+        wire: NodeMessage,
+    },
     /// Resumes the table's thread after the delay `after`.
     Resume { after: Duration },
     /// The process takes over groups, which disturbs calls like a move that an operator orders.
@@ -61,7 +65,7 @@ pub(super) struct Installation {
     pub(super) config: Arc<Config>,
     pub(super) metrics: Arc<Metrics>,
     pub(super) disk: SimulatedDisk,
-    pub(super) files: Files,
+    pub(super) files: SimulatedFiles,
 }
 
 /// One run of the daemon on a simulated node.
@@ -79,9 +83,9 @@ pub struct Process {
     pub(super) lonely: bool,
     /// `None` without [`Setup::reclaims`].
     pub(super) reclaims: Option<Vec<ReclaimTask>>,
-    pub(super) watch: Watch,
-    pub(super) cables: Cables,
-    pub(super) pulse: Pulse,
+    pub(super) watch: ReachabilityWatcher,
+    pub(super) cables: TrunkSchedule,
+    pub(super) pulse: HealthState,
     pub(super) outbox: Outbox,
     pub(super) inbox: VecDeque<Input>,
     /// The table's thread waits for its disk.
@@ -90,16 +94,16 @@ pub struct Process {
     pub(super) disk_stalled_until: Duration,
     pub(super) groups: Vec<Ownership>,
     pub(super) counters: Counters,
-    pub(super) books: Books,
+    pub(super) books: AccountingState,
     pub(super) radius: Radius,
     /// CoA and Disconnect requests that this process has received and not answered yet.
-    pub(super) orders: Vec<RemoteOrder>,
+    pub(super) orders: Vec<RemoteCommand>,
     pub(super) relayable: Relayable,
     /// Start time by this node's clock.
     pub(super) started: Duration,
     /// Pauses in the stream from each other node.
     pub(super) pauses: BTreeMap<u64, StreamPauses>,
-    pub(super) dice: Dice,
+    pub(super) dice: SimRng,
     /// This node's clock.
     pub(super) now: Duration,
     /// This node's wall clock.
@@ -107,7 +111,7 @@ pub struct Process {
     /// The simulation's clock.
     pub(super) world: Duration,
     pub(super) ticks: u64,
-    pub(super) out: Vec<Out>,
+    pub(super) out: Vec<ProcessOutput>,
 }
 
 impl Process {
@@ -117,7 +121,7 @@ impl Process {
         (id, boot): (u64, u64),
         setup: &Setup,
         installed: &Installation,
-        mut dice: Dice,
+        mut dice: SimRng,
     ) -> Self {
         let (node, outbox) = (NodeId::new(id), Outbox::new(installed.disk.clone()));
         let config = ReplicaConfig {
@@ -130,11 +134,11 @@ impl Process {
         if setup.bug == Some(Bug::BlockLeasedTwice) {
             replica.leave_addresses_unchecked();
         }
-        let mut liveness = Liveness::new(node, boot, voting(&replica.members()), now);
+        let mut liveness = Liveness::new(node, boot, to_liveness_members(&replica.members()), now);
         liveness.set_isolation_limit(setup.isolation_limit);
         let counters = Counters::read(installed.files.clone(), node, setup.billing);
         let cluster = Arc::new(Cluster::new(setup, counters.exchange.clone()));
-        let runtime = Runtime::new(Start {
+        let runtime = Runtime::new(RuntimeParams {
             node,
             now,
             config: installed.config.clone(),
@@ -143,7 +147,7 @@ impl Process {
             metrics: installed.metrics.clone(),
             seed: dice.seed(),
         });
-        let own_dice = |part: u64| Dice::new(setup.seed, part | id << 32 | boot);
+        let own_dice = |part: u64| SimRng::new(setup.seed, part | id << 32 | boot);
         let mut process = Self {
             id,
             boot,
@@ -154,16 +158,16 @@ impl Process {
             witness_leadership: WitnessLeadership::default(),
             lonely: false,
             reclaims: setup.reclaims.then(Vec::new),
-            watch: Watch::default(),
-            cables: Cables::of(setup),
-            pulse: Pulse::default(),
+            watch: ReachabilityWatcher::default(),
+            cables: TrunkSchedule::of(setup),
+            pulse: HealthState::default(),
             outbox,
             inbox: VecDeque::new(),
             busy: false,
             disk_stalled_until: Duration::ZERO,
             groups: Vec::new(),
             counters,
-            books: Books::new(own_dice(0), setup.troubled),
+            books: AccountingState::new(own_dice(0), setup.troubled),
             radius: Radius::new(now, &installed.config, own_dice(1 << 60), setup.troubled),
             orders: Vec::new(),
             relayable: Relayable::default(),
@@ -189,7 +193,7 @@ impl Process {
         self.boot
     }
 
-    pub fn take_out(&mut self) -> Vec<Out> {
+    pub fn take_out(&mut self) -> Vec<ProcessOutput> {
         std::mem::take(&mut self.out)
     }
 
@@ -203,20 +207,20 @@ impl Process {
     pub fn on_tick(&mut self, routes: Routes) {
         self.ticks += 1;
         self.inbox.push_back(Input::Tick);
-        self.look_at_ways(routes);
+        self.poll_reachability(routes);
         if self.check_health() {
             self.detect_failures();
             self.runtime.take_groups();
             self.tune();
-            self.look_at_trunk();
-            self.lead_as_witness();
+            self.check_trunk();
+            self.step_down_if_witness();
             self.reclaim_groups();
             self.account();
             self.carry_traffic();
         }
         self.decide_ride_through();
         self.poll_radius();
-        self.repeat_orders();
+        self.retry_coa_requests();
         self.runtime.handle_timeout();
         self.drain();
     }
@@ -238,7 +242,7 @@ impl Process {
     }
 
     pub(super) fn fact(&mut self, fact: Fact) {
-        self.out.push(Out::Fact(fact));
+        self.out.push(ProcessOutput::Fact(fact));
     }
 
     /// Proposes a command and ignores the result.
@@ -264,25 +268,25 @@ impl Process {
         match event {
             Event::Control { tunnel, to, octets } => {
                 let tunnel = tunnel.expect("the configuration admits every LAC");
-                let (node, about) = (self.id, About::Tunnel(tunnel));
+                let (node, about) = (self.id, DatagramOrigin::Tunnel(tunnel));
                 self.fact(Fact::Control {
                     node,
                     tunnel,
                     to,
-                    octets: holdfast_lab::caller::v3::unsigned(&octets),
+                    octets: holdfast_lab::caller::v3::without_digest(&octets),
                 });
-                self.out.push(Out::Datagram { to, octets, about });
+                self.out.push(ProcessOutput::Datagram { to, octets, about });
             }
             Event::RideThroughReply { tunnel, to, octets } => {
                 self.fact(Fact::RideThroughReply {
                     node: self.id,
-                    octets: holdfast_lab::caller::v3::unsigned(&octets),
+                    octets: holdfast_lab::caller::v3::without_digest(&octets),
                     is_in_time: Some(self.now) < self.liveness.forward_until(),
                 });
-                self.out.push(Out::Datagram {
+                self.out.push(ProcessOutput::Datagram {
                     to,
                     octets,
-                    about: About::RideThrough(tunnel),
+                    about: DatagramOrigin::RideThrough(tunnel),
                 });
             }
             Event::Skipped(tunnel) => self.fact(Fact::Skipped { tunnel }),
@@ -294,7 +298,7 @@ impl Process {
                 known,
             } => {
                 if let Some(about) = self.note_frame(ids, frame, known) {
-                    self.out.push(Out::Datagram {
+                    self.out.push(ProcessOutput::Datagram {
                         to,
                         octets: message,
                         about,
@@ -321,9 +325,9 @@ impl Process {
         (tunnel, session): SessionIds,
         octets: Vec<u8>,
         known: Option<Arc<SessionRow>>,
-    ) -> Option<About> {
+    ) -> Option<DatagramOrigin> {
         let row = self.runtime.shared.directory.session(tunnel, session)?.row;
-        let (node, about) = (self.id, About::Call(row.call_serial));
+        let (node, about) = (self.id, DatagramOrigin::Call(row.call_serial));
         if let Some(known) = known {
             self.fact(Fact::Frame {
                 node,

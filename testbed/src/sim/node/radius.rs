@@ -1,40 +1,40 @@
 //! The daemon's RADIUS client, with two simulated servers and the network to them.
 //!
-//! The first server is dead at times. Both lose requests and answers, and answer late or twice. Each Accept has a Class and a
-//! Chargeable-User-Identity that no other has.
+//! The first server is dead at times. Both lose requests and answers, and answer late or twice. Each Accept
+//! has a Class and a Chargeable-User-Identity that no other has.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_aaa::radius::client::{Ask, Client, EndpointId, Output, Settings};
+use holdfast_aaa::radius::client::{Client, EndpointId, Output, RadiusRequest, Settings};
 use holdfast_aaa::radius::{Builder, Code, verify_request};
 use holdfast_config::Config;
 use holdfast_config::radius_attributes::dictionary::attribute;
-use holdfast_runtime::radius_sockets::{Answer, NoAnswer, Taker};
+use holdfast_runtime::radius_sockets::{OutcomeCallback, RadiusFailure, RadiusOutcome};
 
 use super::process::Process;
 use crate::sim::configuration::RADIUS_SECRET as SECRET;
 use crate::sim::facts::Fact;
-use crate::sim::rng::Dice;
+use crate::sim::rng::SimRng;
 
 /// Probabilities per mille during the fault phase: a packet is lost in either direction, a reply is
 /// duplicated, a request is rejected.
-const LOST: u64 = 100;
-const DOUBLED: u64 = 100;
-const REFUSED: u64 = 50;
+const LOSS_PER_MILLE: u64 = 100;
+const DUPLICATE_PER_MILLE: u64 = 100;
+const REJECT_PER_MILLE: u64 = 50;
 /// Minimum and maximum delay of a reply.
-const FAST: (u64, u64) = (1, 30);
-const SLOW: (u64, u64) = (300, 3_000);
-const SLOW_ONES: u64 = 200;
+const FAST_REPLY_MS: (u64, u64) = (1, 30);
+const SLOW_REPLY_MS: (u64, u64) = (300, 3_000);
+const SLOW_REPLY_PER_MILLE: u64 = 200;
 const FIRST_SERVER: std::net::Ipv4Addr = std::net::Ipv4Addr::new(192, 0, 2, 10);
-/// The first server is down for `DEAD` at the start of each period.
-const SPAN: Duration = Duration::from_secs(30);
-const DEAD: Duration = Duration::from_secs(10);
+/// The first server is down for `OUTAGE_DURATION` at the start of each period.
+const OUTAGE_PERIOD: Duration = Duration::from_secs(30);
+const OUTAGE_DURATION: Duration = Duration::from_secs(10);
 
 /// A server's reply in transit.
 #[derive(Debug)]
-struct Flight {
+struct InFlightReply {
     lands_at: Duration,
     endpoint: EndpointId,
     socket: u16,
@@ -45,13 +45,13 @@ struct Flight {
 pub(super) struct Radius {
     client: Client,
     /// Reply callbacks, by request token.
-    takers: BTreeMap<u64, Taker>,
-    flights: Vec<Flight>,
+    takers: BTreeMap<u64, OutcomeCallback>,
+    flights: Vec<InFlightReply>,
     /// The servers have no faults after this time.
     well_from: Duration,
     /// Counter that makes each Access-Accept of a run unique.
     accepts: u64,
-    dice: Dice,
+    dice: SimRng,
 }
 
 impl std::fmt::Debug for Radius {
@@ -61,7 +61,7 @@ impl std::fmt::Debug for Radius {
 }
 
 impl Radius {
-    pub(super) fn new(now: Duration, config: &Config, mut dice: Dice, well_from: Duration) -> Self {
+    pub(super) fn new(now: Duration, config: &Config, mut dice: SimRng, well_from: Duration) -> Self {
         let mut client = Client::default();
         client.configure(now, Settings::of(config));
         Self {
@@ -74,7 +74,7 @@ impl Radius {
         }
     }
 
-    fn answer(&mut self, token: u64, answer: Answer) {
+    fn answer(&mut self, token: u64, answer: RadiusOutcome) {
         if let Some(taker) = self.takers.remove(&token) {
             taker(answer);
         }
@@ -82,7 +82,7 @@ impl Radius {
 }
 
 impl Process {
-    pub(super) fn ask_radius(&mut self, ask: Ask, taker: Taker) {
+    pub(super) fn ask_radius(&mut self, ask: RadiusRequest, taker: OutcomeCallback) {
         let Radius {
             client, takers, dice, ..
         } = &mut self.radius;
@@ -96,7 +96,7 @@ impl Process {
     pub(super) fn poll_radius(&mut self) {
         let now = self.now;
         let radius = &mut self.radius;
-        let landed: Vec<Flight> = radius
+        let landed: Vec<InFlightReply> = radius
             .flights
             .extract_if(.., |flight| flight.lands_at <= now)
             .collect();
@@ -127,15 +127,15 @@ impl Process {
                     reply: octets,
                 } => self.radius.answer(
                     token,
-                    Answer::Reply {
+                    RadiusOutcome::Reply {
                         group,
                         server,
                         octets,
                     },
                 ),
-                Output::Unanswered { token, .. } => {
-                    self.radius.answer(token, Answer::None(NoAnswer::Silence))
-                }
+                Output::Unanswered { token, .. } => self
+                    .radius
+                    .answer(token, RadiusOutcome::None(RadiusFailure::Silence)),
                 Output::Changed { .. }
                 | Output::Dropped { .. }
                 | Output::Unwanted { .. }
@@ -149,29 +149,29 @@ impl Process {
     /// Has the simulated server answer a request, and applies loss, delay and duplication.
     fn send_to_server(&mut self, endpoint: EndpointId, socket: u16, octets: &Arc<[u8]>) {
         let troubled = self.world < self.radius.well_from;
-        let into_span = Duration::from_micros((self.world.as_micros() % SPAN.as_micros()) as u64);
+        let into_span = Duration::from_micros((self.world.as_micros() % OUTAGE_PERIOD.as_micros()) as u64);
         let first = self
             .radius
             .client
             .endpoint(endpoint)
             .is_some_and(|server| server.address.ip() == FIRST_SERVER);
         let dice = &mut self.radius.dice;
-        let lost = (0..2).any(|_| dice.happens(LOST));
-        if troubled && (lost || (first && into_span < DEAD)) {
+        let lost = (0..2).any(|_| dice.happens(LOSS_PER_MILLE));
+        if troubled && (lost || (first && into_span < OUTAGE_DURATION)) {
             return;
         }
-        let refused = troubled && dice.happens(REFUSED);
-        let (least, most) = if troubled && dice.happens(SLOW_ONES) {
-            SLOW
+        let refused = troubled && dice.happens(REJECT_PER_MILLE);
+        let (least, most) = if troubled && dice.happens(SLOW_REPLY_PER_MILLE) {
+            SLOW_REPLY_MS
         } else {
-            FAST
+            FAST_REPLY_MS
         };
-        let times = 1 + usize::from(troubled && dice.happens(DOUBLED));
+        let times = 1 + usize::from(troubled && dice.happens(DUPLICATE_PER_MILLE));
         let arrivals: Vec<Duration> = (0..times).map(|_| self.now + dice.millis(least, most)).collect();
         let Some(reply) = self.serve(octets, refused) else {
             return;
         };
-        let flights = arrivals.into_iter().map(|lands_at| Flight {
+        let flights = arrivals.into_iter().map(|lands_at| InFlightReply {
             lands_at,
             endpoint,
             socket,
@@ -221,7 +221,7 @@ fn static_prefix(user: &[u8]) -> Option<Vec<u8>> {
     (number & 0xff == 1).then(|| [&[0, length][..], &network.octets()].concat())
 }
 
-fn random(dice: &mut Dice) -> [u8; 16] {
+fn random(dice: &mut SimRng) -> [u8; 16] {
     let halves = [dice.seed(), dice.seed()].map(u64::to_be_bytes);
     *halves.as_flattened().first_chunk().expect("sixteen")
 }

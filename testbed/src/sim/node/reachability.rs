@@ -8,16 +8,16 @@ use std::time::Duration;
 use holdfast_cluster::limits::WAY_LOOK_INTERVAL_MS;
 use holdfast_cluster::records::TunnelState;
 use holdfast_cluster::ways::{Extent, Found, Lookout, Sample, Ways};
-use holdfast_io::anycast::Standing;
+use holdfast_io::anycast::AnnouncementLevel;
 use holdfast_monitoring::watchers::reachability::{check_core, is_sample_due};
-use holdfast_monitoring::watchers::readiness::Facts;
+use holdfast_monitoring::watchers::readiness::ReadinessInputs;
 use holdfast_runtime::members::placement::{best_reachability, others_reach_core};
 
 use super::process::Process;
 
-const LOOK_INTERVAL: Duration = Duration::from_millis(WAY_LOOK_INTERVAL_MS);
+const POLL_INTERVAL: Duration = Duration::from_millis(WAY_LOOK_INTERVAL_MS);
 /// The address that LACs dial.
-const OWN: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
+const ANYCAST_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
 /// An internet address, used to look up the route to the core.
 const CORE: IpAddr = IpAddr::V4(Ipv4Addr::new(198, 41, 0, 4));
 
@@ -42,12 +42,12 @@ impl Default for Routes {
 
 /// Reachability state of one process.
 #[derive(Debug, Default)]
-pub(super) struct Watch {
+pub(super) struct ReachabilityWatcher {
     lacs: Lookout,
     core: Lookout,
     sample: Sample,
     begun: Option<Duration>,
-    /// See [`Process::blind_for`].
+    /// See [`Process::time_to_first_lac`].
     blind: Option<Duration>,
     looks: u32,
     next: Duration,
@@ -57,11 +57,11 @@ pub(super) struct Watch {
 
 impl Process {
     /// Polls the routes if the interval has elapsed.
-    pub(super) fn look_at_ways(&mut self, routes: Routes) {
+    pub(super) fn poll_reachability(&mut self, routes: Routes) {
         if self.now < self.watch.next {
             return;
         }
-        self.watch.next = self.now + LOOK_INTERVAL;
+        self.watch.next = self.now + POLL_INTERVAL;
         if self.witnesses.contains(&self.node()) {
             // A witness serves no LACs.
             self.watch.ways = Some(Ways::UNSAID);
@@ -80,7 +80,8 @@ impl Process {
                 .tunnels()
                 .map(|(_, tunnel)| tunnel.row());
             let established = rows.filter(|row| row.state() == TunnelState::Established);
-            let lacs = established.filter_map(|row| Some((row.peer.as_ref()?.to_std()?.ip(), OWN)));
+            let lacs =
+                established.filter_map(|row| Some((row.peer.as_ref()?.to_std()?.ip(), ANYCAST_ADDRESS)));
             self.watch.sample.renew(lacs, keep);
         }
         self.watch.looks += 1;
@@ -107,19 +108,19 @@ impl Process {
 
     /// Returns how long after its start the process had no LAC addresses to check. `None` if it still has
     /// none.
-    pub fn blind_for(&self) -> Option<Duration> {
+    pub fn time_to_first_lac(&self) -> Option<Duration> {
         self.watch.blind
     }
 
     /// Returns the preference of the node's route announcement. `None` if it announces nothing, for example
     /// until it has caught up.
-    pub fn standing(&self) -> Option<Standing> {
+    pub fn route_preference(&self) -> Option<AnnouncementLevel> {
         if !self.runtime.has_groups() || self.witnesses.contains(&self.node()) {
             return None;
         }
         // With full reachability, no other node can be better.
         let is_whole = self.watch.ways.is_some_and(|ways| ways.now() == Extent::Whole);
-        let facts = Facts {
+        let facts = ReadinessInputs {
             is_lonely: self.lonely,
             ways: self.watch.ways,
             others: match is_whole {
@@ -133,8 +134,8 @@ impl Process {
                 .is_sick()
                 .then(|| self.best_of_healthy())
                 .flatten(),
-            ..Facts::default()
+            ..ReadinessInputs::default()
         };
-        Some(facts.standing()).filter(|standing| *standing != Standing::Withdrawn)
+        Some(facts.standing()).filter(|standing| *standing != AnnouncementLevel::Withdrawn)
     }
 }

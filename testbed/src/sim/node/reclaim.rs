@@ -7,7 +7,7 @@ use holdfast_cluster::liveness::without_sick;
 use holdfast_runtime::members::placement::{Moves, plan_moves};
 use holdfast_runtime::members::reclaim::{NodeState, Reclaim, ShareAmong};
 
-use super::process::{Out, Process};
+use super::process::{Process, ProcessOutput};
 
 /// An attempt has failed if its groups have not arrived after this long.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -67,7 +67,8 @@ impl Process {
         {
             Some(Some(moves)) => {
                 *attempt = Some((now + MOVE_TIMEOUT, moves.get(&me).cloned().unwrap_or_default()));
-                self.out.extend((!moves.is_empty()).then_some(Out::GroupsMove));
+                self.out
+                    .extend((!moves.is_empty()).then_some(ProcessOutput::GroupsMove));
                 self.propose_moves(moves);
             }
             Some(None) => _ = reclaim.handle_result(now, None),

@@ -1,4 +1,5 @@
-//! The rounds of the table's thread, in virtual time: write the log, wait for the disk, and then apply what is committed.
+//! The rounds of the table's thread, in virtual time: write the log, wait for the disk, and then apply what
+//! is committed.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -9,15 +10,15 @@ use holdfast_cluster::replica::{MemberChange, Output, ReplicaError, Transport};
 use holdfast_cluster::{Effect, NodeId};
 use holdfast_protocol::Group;
 use holdfast_runtime::table::engine::Step;
-use holdfast_runtime::table::thread::failure_detector::rules::voting;
+use holdfast_runtime::table::thread::failure_detector::rules::to_liveness_members;
 
-use super::process::{Out, Process};
-use super::wire::Wire;
+use super::process::{Process, ProcessOutput};
+use super::wire::NodeMessage;
 use crate::sim::facts::Fact;
 
 /// Probability, per mille, that a round runs out of time after an effect. The next round starts after
 /// `PAUSE`.
-const CUT_SHORT: u64 = 20;
+const YIELD_PER_MILLE: u64 = 20;
 const PAUSE: Duration = Duration::from_micros(300);
 
 /// An input for the table's thread, other than the engines' requests.
@@ -35,7 +36,7 @@ pub(super) enum Input {
 /// Collects Raft's messages, each with the time within the round at which it leaves.
 #[derive(Clone, Debug)]
 pub(super) struct Outbox {
-    messages: Arc<Mutex<Vec<Out>>>,
+    messages: Arc<Mutex<Vec<ProcessOutput>>>,
     disk: SimulatedDisk,
 }
 
@@ -50,11 +51,11 @@ impl Outbox {
 
 impl Transport for Outbox {
     fn send(&mut self, to: NodeId, message: Vec<u8>) {
-        let (to, after, wire) = (to.get(), self.disk.taken(), Wire::Raft(message));
+        let (to, after, wire) = (to.get(), self.disk.taken(), NodeMessage::Raft(message));
         self.messages
             .lock()
             .expect("one thread")
-            .push(Out::Wire { to, after, wire });
+            .push(ProcessOutput::Wire { to, after, wire });
     }
 }
 
@@ -100,7 +101,7 @@ impl Process {
                 after_open: row.is_open(),
             });
             self.out.extend(changed.map(|effect| {
-                Out::Fact(Fact::Effect {
+                ProcessOutput::Fact(Fact::Effect {
                     node: self.id,
                     effect,
                 })
@@ -116,7 +117,7 @@ impl Process {
 
     fn pause(&mut self, after: Duration) -> bool {
         self.busy = true;
-        self.out.push(Out::Resume { after });
+        self.out.push(ProcessOutput::Resume { after });
         false
     }
 
@@ -150,7 +151,7 @@ impl Process {
             match self.runtime.table.step(self.now) {
                 Ok(Step::Output(output)) => {
                     self.observe(output);
-                    if self.dice.happens(CUT_SHORT) {
+                    if self.dice.happens(YIELD_PER_MILLE) {
                         break self.pause(PAUSE);
                     }
                 }
@@ -181,7 +182,7 @@ impl Process {
                 });
             }
             Output::Members(members) => {
-                self.liveness.set_members(self.now, voting(&members));
+                self.liveness.set_members(self.now, to_liveness_members(&members));
                 let applied = self.replica().table().applied();
                 self.fact(Fact::Members { applied, members });
             }

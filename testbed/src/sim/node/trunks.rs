@@ -13,7 +13,7 @@ use holdfast_runtime::table::thread::trunk_moves;
 use holdfast_telemetry::metrics::Counter;
 
 use super::process::Process;
-use crate::sim::rng::Dice;
+use crate::sim::rng::SimRng;
 use crate::sim::setup::Setup;
 
 pub const TRUNK: &str = "trunk";
@@ -22,19 +22,19 @@ pub const TRUNK: &str = "trunk";
 const PERIOD: Duration = Duration::from_secs(15);
 
 /// Ticks between two checks of the trunk.
-const LOOK_TICKS: u64 = 10;
+const POLL_TICKS: u64 = 10;
 
 /// Schedule of trunk failures. At most one node's trunk is unplugged at a time, and only during the fault
 /// phase.
 #[derive(Clone, Copy, Debug)]
-pub struct Cables {
+pub struct TrunkSchedule {
     seed: u64,
     nodes: u64,
     until: Duration,
     pub pseudowires: u16,
 }
 
-impl Cables {
+impl TrunkSchedule {
     pub fn of(setup: &Setup) -> Self {
         Self {
             seed: setup.seed,
@@ -44,14 +44,14 @@ impl Cables {
         }
     }
 
-    pub fn is_pulled(self, node: u64, at: Duration) -> bool {
+    pub fn is_unplugged(self, node: u64, at: Duration) -> bool {
         let period = at.as_secs() / PERIOD.as_secs();
-        at < self.until && Dice::new(self.seed, 13 | period << 32).below(2 * self.nodes) + 1 == node
+        at < self.until && SimRng::new(self.seed, 13 | period << 32).below(2 * self.nodes) + 1 == node
     }
 
     fn faults(self, node: NodeId, at: Duration) -> TrunkFaults {
         let fault = self
-            .is_pulled(node.get(), at)
+            .is_unplugged(node.get(), at)
             .then(|| (TrunkFaults::ALL, "has no carrier".to_owned()));
         TrunkFaults([(TRUNK.into(), fault.into_iter().collect())].into())
     }
@@ -64,8 +64,8 @@ impl Process {
     }
 
     /// Checks the trunks, and moves groups away from a failed one. Called at each tick.
-    pub(super) fn look_at_trunk(&mut self) {
-        if self.cables.pseudowires == 0 || !self.ticks.is_multiple_of(LOOK_TICKS) {
+    pub(super) fn check_trunk(&mut self) {
+        if self.cables.pseudowires == 0 || !self.ticks.is_multiple_of(POLL_TICKS) {
             return;
         }
         let voters = self.replica().members().voters;
@@ -81,7 +81,9 @@ impl Process {
         fit.push(self.node());
         let fit = without_sick(most_able(fit, &self.liveness.services()), &self.liveness.health());
         let shared = self.runtime.shared.clone();
-        for (to, groups) in trunk_moves::due(&shared.directory, shared.table.published(), &view, &fit) {
+        for (to, groups) in
+            trunk_moves::groups_to_move(&shared.directory, shared.table.published(), &view, &fit)
+        {
             shared.metrics.count(Counter::TrunkHandovers);
             self.propose(Move { groups, to: to.get() });
         }

@@ -1,12 +1,12 @@
 //! Messages between simulated nodes.
 
-use holdfast_runtime::peers::{Passed, Relay};
+use holdfast_runtime::peers::{AnchoredPacket, Relay};
 
 #[derive(Clone, Debug)]
-pub enum Wire {
+pub enum NodeMessage {
     Raft(Vec<u8>),
     Relay(Relay),
-    Passed(Passed),
+    Passed(AnchoredPacket),
     Order(Vec<u8>),
     Probe(Vec<u8>),
     /// The copy of a heartbeat that is sent on the stream.
@@ -21,7 +21,7 @@ pub enum Wire {
     Connected,
 }
 
-impl Wire {
+impl NodeMessage {
     /// Whether it goes over a connection, which loses nothing while it lasts.
     pub fn is_stream(&self) -> bool {
         !matches!(self, Self::Probe(_) | Self::Passed(_))

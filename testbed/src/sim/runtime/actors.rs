@@ -9,15 +9,15 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use holdfast_cluster::Life;
-use holdfast_control::engine::supervision::contain;
+use holdfast_control::engine::supervision::catch_panic;
 use holdfast_control::engine::{
-    Mail, Output, Restore, SessionEngine, SessionInput, ShardContext, ShardEngine, SharedState, TunnelEngine,
-    TunnelInput, handle_lookup, restore_tunnels,
+    ActorMessage, ControlPlaneState, Output, Restore, SessionEngine, SessionInput, ShardContext, ShardEngine,
+    TunnelEngine, TunnelInput, handle_lookup, restore_tunnels,
 };
 use holdfast_io::Inbound;
 use holdfast_lns::entropy::Entropy;
 use holdfast_protocol::{SessionIds, TunnelId};
-use holdfast_runtime::messages::{SessionOrder, ShardInput};
+use holdfast_runtime::messages::{SessionCommand, ShardInput};
 use holdfast_telemetry::metrics::Counter;
 use tokio::sync::mpsc::UnboundedReceiver;
 
@@ -55,16 +55,16 @@ pub(super) struct Shard {
     pub(super) packets: VecDeque<Inbound>,
     pub(super) tunnels: BTreeMap<TunnelId, Rc<RefCell<TunnelEngine>>>,
     pub(super) sessions: BTreeMap<SessionIds, Rc<RefCell<SessionEngine>>>,
-    mail: VecDeque<(Actor, Mail)>,
+    mail: VecDeque<(Actor, ActorMessage)>,
     /// Delayed messages, sorted by due time and then by scheduling order.
-    later: BTreeMap<(Duration, u64), (Actor, Mail)>,
+    later: BTreeMap<(Duration, u64), (Actor, ActorMessage)>,
     scheduled: u64,
     entropy: Entropy,
 }
 
 impl Shard {
     pub(super) fn new(
-        shared: Arc<SharedState>,
+        shared: Arc<ControlPlaneState>,
         index: usize,
         inputs: UnboundedReceiver<ShardInput>,
         mut entropy: Entropy,
@@ -127,7 +127,7 @@ impl Shard {
             self.engine.note_start(self.packets.len());
         }
         if let Ok(input) = self.inputs.try_recv() {
-            if contain(|| self.engine.handle_input(input)).is_none() {
+            if catch_panic(|| self.engine.handle_input(input)).is_none() {
                 self.context.shared.metrics.count(Counter::ArbiterRestarts);
                 self.restore(Restore::AfterCrash);
             }
@@ -166,8 +166,10 @@ impl Shard {
         }
     }
 
-    fn deliver(&mut self, actor: &Actor, mail: Mail, events: &mut Vec<Event>) {
-        if let (Actor::Tunnel(id, engine), Mail::Tunnel(_, TunnelInput::Restore(image))) = (actor, &mail) {
+    fn deliver(&mut self, actor: &Actor, mail: ActorMessage, events: &mut Vec<Event>) {
+        if let (Actor::Tunnel(id, engine), ActorMessage::Tunnel(_, TunnelInput::Restore(image))) =
+            (actor, &mail)
+        {
             let engine = Rc::downgrade(engine);
             let earlier = self
                 .lives
@@ -178,13 +180,13 @@ impl Shard {
             );
         }
         match (actor, mail) {
-            (Actor::Tunnel(id, engine), Mail::Tunnel(_, input)) => {
+            (Actor::Tunnel(id, engine), ActorMessage::Tunnel(_, input)) => {
                 let skips = || self.context.shared.metrics.get(Counter::TunnelsResynchronized);
                 let before = skips();
                 engine.borrow_mut().handle_input(input);
                 events.extend((skips() > before).then_some(Event::Skipped(*id)));
             }
-            (Actor::Session(_, engine), Mail::Session(ids, input)) => {
+            (Actor::Session(_, engine), ActorMessage::Session(ids, input)) => {
                 self.observe(ids, &mut engine.borrow_mut(), input, events)
             }
             (_, mail) => panic!("an actor has scheduled mail for another one: {mail:?}"),
@@ -204,7 +206,7 @@ impl Shard {
         let restores = match &input {
             SessionInput::Restore { .. } => true,
             SessionInput::Recover(_) => engine.core().is_none(),
-            SessionInput::Order(SessionOrder::Refused(refused)) => {
+            SessionInput::Order(SessionCommand::Refused(refused)) => {
                 let (user, refusal) = (refused.user.clone(), refused.refusal.clone());
                 events.push(Event::Refused { ids, user, refusal });
                 refused.row.is_some()
@@ -220,14 +222,14 @@ impl Shard {
         events.extend(reserved.map(|address| Event::Granted(ids, address)));
     }
 
-    fn addressee(&self, mail: &Mail) -> Option<Actor> {
+    fn addressee(&self, mail: &ActorMessage) -> Option<Actor> {
         Some(match mail {
-            Mail::Tunnel(id, _) => Actor::Tunnel(*id, self.tunnels.get(id)?.clone()),
-            Mail::Session(ids, _) => Actor::Session(*ids, self.sessions.get(ids)?.clone()),
+            ActorMessage::Tunnel(id, _) => Actor::Tunnel(*id, self.tunnels.get(id)?.clone()),
+            ActorMessage::Session(ids, _) => Actor::Session(*ids, self.sessions.get(ids)?.clone()),
         })
     }
 
-    fn post(&mut self, mail: Mail) {
+    fn post(&mut self, mail: ActorMessage) {
         self.mail.extend(self.addressee(&mail).map(|actor| (actor, mail)));
     }
 
@@ -281,9 +283,10 @@ impl Shard {
                     Actor::Session(ids, _) => events.push(Event::AskRadius(ids, ask, taker)),
                     Actor::Tunnel(..) => panic!("only sessions authenticate"),
                 },
-                Output::InspectRadius(ids, login) => {
-                    self.post(Mail::Session(ids, SessionInput::RadiusPending(login, None)))
-                }
+                Output::InspectRadius(ids, login) => self.post(ActorMessage::Session(
+                    ids,
+                    SessionInput::RadiusPending(login, None),
+                )),
                 Output::Resolve(host) => {
                     handle_lookup(&context.shared, &host, Err("there is no DNS server".into()))
                 }
@@ -295,8 +298,8 @@ impl Shard {
     fn restart(&mut self, actor: Actor) {
         self.later.retain(|_, (other, _)| !other.is(&actor));
         let mail = match actor {
-            Actor::Tunnel(id, _) => Mail::Tunnel(id, TunnelInput::Restarted),
-            Actor::Session(ids, _) => Mail::Session(ids, SessionInput::Restarted),
+            Actor::Tunnel(id, _) => ActorMessage::Tunnel(id, TunnelInput::Restarted),
+            Actor::Session(ids, _) => ActorMessage::Session(ids, SessionInput::Restarted),
         };
         match self.addressee(&mail).is_some_and(|current| current.is(&actor)) {
             true => self.mail.push_front((actor, mail)),

@@ -4,25 +4,25 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
 use holdfast_config::Config;
-use holdfast_control::engine::SharedState;
+use holdfast_control::engine::ControlPlaneState;
 use holdfast_dataplane::downlink::{self, HEADROOM};
 use holdfast_dataplane::encapsulation::HEADER_MAX;
 use holdfast_dataplane::ipsec::{self, Channels, Interface, Payload};
-use holdfast_dataplane::uplink::{self, Policy, Uplink};
+use holdfast_dataplane::uplink::{self, ShardPolicy, UplinkAction};
 use holdfast_dataplane::{Encapsulation, ForwardingTable, TableUpdate, lcp_echo};
 use holdfast_io::Inbound;
 use holdfast_io::inbound::is_terminate_request;
 use holdfast_ppp::frame;
 use holdfast_ppp::iana::protocol;
 use holdfast_ppp_client::{PACKETS_PER_PING, packet};
-use holdfast_runtime::peers::{Frame, Passed};
+use holdfast_runtime::peers::{AnchoredPacket, Frame};
 use holdfast_runtime::table::forwarding::packet_path::PacketPath;
 use holdfast_runtime::table::indexes::directory::TunnelFacts;
 
 use super::Event;
 
 /// One packet thread serves all shards.
-const POLICY: Policy = Policy {
+const POLICY: ShardPolicy = ShardPolicy {
     shard: 0,
     shards: 1,
     own_address: std::net::Ipv4Addr::UNSPECIFIED,
@@ -63,7 +63,7 @@ impl Packets {
     }
 
     /// Whether a packet thread would send this. It blocks a tunnel whose row has lost its IPsec mode.
-    pub(super) fn lets_leave(&self, event: &Event) -> bool {
+    pub(super) fn may_send(&self, event: &Event) -> bool {
         let tunnel = match event {
             Event::Control { tunnel, .. } => *tunnel,
             Event::Frame { ids: (tunnel, _), .. } | Event::RideThroughReply { tunnel, .. } => Some(*tunnel),
@@ -78,7 +78,7 @@ impl Packets {
     /// is for the control plane.
     pub(super) fn classify(
         &self,
-        shared: &SharedState,
+        shared: &ControlPlaneState,
         from: SocketAddr,
         mut octets: Vec<u8>,
         events: &mut Vec<Event>,
@@ -96,25 +96,25 @@ impl Packets {
             return None;
         }
         match uplink::classify(table, &POLICY, from, &mut octets, now_ms) {
-            Uplink::Anchored { session, frame } => {
-                pass(shared, table, session, &octets[frame]);
+            UplinkAction::Anchored { session, frame } => {
+                forward_to_owner(shared, table, session, &octets[frame]);
                 None
             }
-            Uplink::Packet { session, packet } => {
+            UplinkAction::Packet { session, packet } => {
                 answer_ping(shared, table, session, &octets[packet], events)
             }
-            Uplink::Control { tunnel, end } => Some(Inbound::Control {
+            UplinkAction::Control { tunnel, end } => Some(Inbound::Control {
                 from,
                 to,
                 tunnel,
                 datagram: octets[..end].to_vec(),
             }),
-            Uplink::Ppp {
+            UplinkAction::Ppp {
                 tunnel,
                 session,
                 frame,
             } => Some(ppp(tunnel, session, &octets[frame])),
-            Uplink::Early {
+            UplinkAction::Early {
                 tunnel,
                 session,
                 frame,
@@ -122,7 +122,7 @@ impl Packets {
                 .cluster
                 .is_some()
                 .then(|| ppp(tunnel, session, &octets[frame])),
-            Uplink::LcpEcho { session, packet } => {
+            UplinkAction::LcpEcho { session, packet } => {
                 lcp_echo::answer(&mut octets[packet.clone()], table.session(session).magics);
                 events.push(send(
                     table,
@@ -131,47 +131,49 @@ impl Packets {
                 ));
                 None
             }
-            Uplink::Onward { session, to, frame } => {
+            UplinkAction::Onward { session, to, frame } => {
                 let (entry, frame) = (table.session(session), &octets[frame]);
                 entry.shared.count_received(POLICY.shard, frame.len());
                 let to = table.find_session(to.0.get(), to.1.get());
                 events.extend(to.map(|to| send(table, to, frame.to_vec())));
                 is_terminate_request(frame).then(|| ppp(table.tunnel_of(entry).id, entry.id, frame))
             }
-            Uplink::Echo { .. }
-            | Uplink::Ethernet { .. }
-            | Uplink::ForeignSource { .. }
-            | Uplink::Foreign { .. }
-            | Uplink::Drop(_) => None,
+            UplinkAction::Echo { .. }
+            | UplinkAction::Ethernet { .. }
+            | UplinkAction::ForeignSource { .. }
+            | UplinkAction::Foreign { .. }
+            | UplinkAction::Drop(_) => None,
         }
     }
 
     /// Processes an MPPE frame that another node has forwarded. Returns any resulting input for the control
     /// plane.
-    pub(super) fn take_passed(
+    pub(super) fn handle_inter_node_packet(
         &self,
-        shared: &SharedState,
-        passed: Passed,
+        shared: &ControlPlaneState,
+        passed: AnchoredPacket,
         events: &mut Vec<Event>,
     ) -> Option<Inbound> {
         let table = &mut *self.0.lock().expect("one thread");
-        let Passed { tunnel, mut packet } = passed;
+        let AnchoredPacket { tunnel, mut packet } = passed;
         let (session, frame) = packet.split_first_chunk_mut()?;
         let ids = (tunnel as u16, u16::from_be_bytes(*session));
-        match uplink::classify_passed(
+        match uplink::classify_forwarded(
             table,
             &POLICY,
             ids,
             frame,
             shared.clock.since_boot().as_millis() as u64,
         ) {
-            Uplink::Packet { session, packet } => answer_ping(shared, table, session, &frame[packet], events),
+            UplinkAction::Packet { session, packet } => {
+                answer_ping(shared, table, session, &frame[packet], events)
+            }
             _ => None,
         }
     }
 }
 
-fn pass(shared: &SharedState, table: &ForwardingTable, session: u32, frame: &[u8]) {
+fn forward_to_owner(shared: &ControlPlaneState, table: &ForwardingTable, session: u32, frame: &[u8]) {
     let session = table.session(session);
     let (tunnel, published) = (table.tunnel_of(session).id, shared.table.published());
     let owner = published.owner(tunnel.group());
@@ -179,7 +181,7 @@ fn pass(shared: &SharedState, table: &ForwardingTable, session: u32, frame: &[u8
         let packet = [&session.id.get().to_be_bytes(), frame].concat();
         cluster.send(
             owner,
-            Frame::Passed(Passed {
+            Frame::Passed(AnchoredPacket {
                 tunnel: tunnel.get().into(),
                 packet,
             }),
@@ -190,7 +192,7 @@ fn pass(shared: &SharedState, table: &ForwardingTable, session: u32, frame: &[u8
 /// Answers a ping by encrypting a burst of packets and sending only the last. Only subscribers with MPPE send
 /// IP packets. Unlike a packet thread, this does not queue packets that have no key.
 fn answer_ping(
-    shared: &SharedState,
+    shared: &ControlPlaneState,
     table: &mut ForwardingTable,
     index: u32,
     packet: &[u8],

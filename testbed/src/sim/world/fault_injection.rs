@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use super::{Happening, TICK, World};
+use super::{ScheduledEvent, TICK, World};
 use crate::sim::faults::Fault;
-use crate::sim::network::Place;
-use crate::sim::node::Death;
+use crate::sim::network::NetworkHost;
+use crate::sim::node::CrashKind;
 
 /// Time allowed after a fault for elections, failovers and retransmissions.
-const AFTERMATH: Duration = Duration::from_secs(3);
+const RECOVERY_TIME: Duration = Duration::from_secs(3);
 
 impl World {
     pub(super) fn start(&mut self, node: u64) {
@@ -17,14 +17,15 @@ impl World {
             let boot = machine.start(self.now, &self.setup);
             self.gone.remove(&node);
             let phase = self.dice.between(Duration::ZERO, TICK);
-            self.agenda.at(self.now + phase, Happening::Tick { node, boot });
+            self.agenda
+                .schedule(self.now + phase, ScheduledEvent::Tick { node, boot });
             self.note(&format!("node {node} starts"));
             self.network.shuffle();
         }
     }
 
     pub(super) fn resume(&mut self, node: u64) {
-        self.show_routes(node);
+        self.update_routes(node);
         let machine = self.machines.get_mut(&node).expect("a node that there is");
         if machine.is_stopped() {
             let out = machine.resume(self.now);
@@ -35,8 +36,8 @@ impl World {
         }
     }
 
-    pub(super) fn disturb(&mut self, lasts: Duration) {
-        let end = self.now + lasts + AFTERMATH;
+    pub(super) fn record_disturbance(&mut self, lasts: Duration) {
+        let end = self.now + lasts + RECOVERY_TIME;
         match self.disturbances.last_mut() {
             Some((_, last)) if *last >= self.now => *last = end.max(*last),
             _ => self.disturbances.push((self.now, end)),
@@ -49,23 +50,25 @@ impl World {
             .expect("a node that there is")
             .stop(self.now);
         self.gone.insert(node, self.now);
-        self.agenda.at(self.now + lasts, Happening::Resume(node));
+        self.agenda
+            .schedule(self.now + lasts, ScheduledEvent::Resume(node));
     }
 
-    pub(super) fn die(&mut self, node: u64, death: Death, back_after: Duration) {
+    pub(super) fn die(&mut self, node: u64, death: CrashKind, back_after: Duration) {
         let machine = self.machines.get_mut(&node).expect("a node that there is");
         if !machine.is_dead() {
             machine.die(self.now, death);
             self.gone.insert(node, self.now);
-            self.agenda.at(self.now + back_after, Happening::Start(node));
+            self.agenda
+                .schedule(self.now + back_after, ScheduledEvent::Start(node));
         }
     }
 
     /// Injects a fault. The function is long because it has one arm per kind of fault.
-    pub(super) fn inflict(&mut self, fault: Fault) {
+    pub(super) fn inject_fault(&mut self, fault: Fault) {
         let now = self.now;
         self.note(&format!("{fault:?}"));
-        self.disturb(fault.lasts());
+        self.record_disturbance(fault.lasts());
         match fault {
             Fault::Die { node, death, lasts } => self.die(node, death, lasts),
             Fault::AllDie { death, lasts } => {
@@ -84,7 +87,8 @@ impl World {
             } => {
                 self.stop(leader, lasts);
                 if other != leader {
-                    self.agenda.at(now + dies_after, Happening::Kill(other));
+                    self.agenda
+                        .schedule(now + dies_after, ScheduledEvent::Kill(other));
                 }
             }
             Fault::Overtaken {
@@ -94,9 +98,10 @@ impl World {
                 lasts,
             } => {
                 self.network
-                    .cut(Place::Node(other), Place::Node(leader), now + lasts);
-                self.agenda.at(now + dies_after / 2, Happening::Bustle);
-                self.agenda.at(now + dies_after, Happening::Kill(other));
+                    .cut(NetworkHost::Node(other), NetworkHost::Node(leader), now + lasts);
+                self.agenda.schedule(now + dies_after / 2, ScheduledEvent::Bustle);
+                self.agenda
+                    .schedule(now + dies_after, ScheduledEvent::Kill(other));
             }
             Fault::Cut { ways, lasts } => {
                 for (from, to) in ways {
@@ -121,7 +126,8 @@ impl World {
             } => self.break_links(&nodes, side, lost, lasts),
             Fault::SlowDisk { node, sync, lasts } => {
                 self.machines[&node].disk().set_sync_time(sync);
-                self.agenda.at(now + lasts, Happening::DiskRecovers(node));
+                self.agenda
+                    .schedule(now + lasts, ScheduledEvent::DiskRecovers(node));
             }
             Fault::Shuffle => self.network.shuffle(),
             Fault::ClockJump { node, ahead } => {
@@ -139,17 +145,17 @@ impl World {
                 // Make all LACs send messages during the handover.
                 for _ in 0..3 {
                     let soon = self.dice.between(Duration::ZERO, Duration::from_millis(5));
-                    self.agenda.at(now + soon, Happening::Bustle);
+                    self.agenda.schedule(now + soon, ScheduledEvent::Bustle);
                 }
             }
-            Fault::Members { orders } => self.give_orders(&orders),
+            Fault::Members { orders } => self.queue_membership_changes(&orders),
             Fault::DiskLost { node, orders } => {
                 self.retire(node);
-                self.give_orders(&orders);
+                self.queue_membership_changes(&orders);
             }
             Fault::LacRestart { lac } => {
                 self.lacs[lac].restart(now);
-                self.settle_lac(lac);
+                self.flush_lac(lac);
             }
         }
     }

@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use holdfast_cluster::replica::Members;
 
-use super::{Happening, World};
-use crate::sim::node::{Death, Machine, Process};
-use crate::sim::rng::Dice;
+use super::{ScheduledEvent, World};
+use crate::sim::node::{CrashKind, Machine, Process};
+use crate::sim::rng::SimRng;
 
 /// Interval between progress checks of a membership change.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A membership change, which takes several steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Order {
+pub enum MembershipCommand {
     /// A new machine becomes a member, with the next id.
     Add(u64),
     /// A member leaves, and is taken out of service a while after.
@@ -23,7 +23,7 @@ pub enum Order {
 
 /// An operator command that is sent once, to any node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Request {
+pub enum OperatorCommand {
     Drain(u64),
     Undrain(u64),
     Rebalance,
@@ -47,15 +47,15 @@ impl World {
             .collect()
     }
 
-    pub fn is_hasty(&self) -> bool {
+    pub fn has_short_crashes(&self) -> bool {
         self.setup.hasty
     }
 
-    pub fn is_wayward(&self) -> bool {
+    pub fn has_link_faults(&self) -> bool {
         self.setup.wayward
     }
 
-    pub fn is_reconfigured(&self) -> bool {
+    pub fn has_membership_changes(&self) -> bool {
         self.setup.reconfigured
     }
 
@@ -75,63 +75,66 @@ impl World {
     }
 
     /// Queues membership changes, which run one after another. New machines start at once.
-    pub(super) fn give_orders(&mut self, orders: &[Order]) {
+    pub(super) fn queue_membership_changes(&mut self, orders: &[MembershipCommand]) {
         for order in orders {
-            if let Order::Add(node) = order {
+            if let MembershipCommand::Add(node) = order {
                 let machine = Machine::new(*node, &self.setup, self.config.clone(), self.metrics.clone());
                 self.machines.insert(*node, machine);
                 self.start(*node);
             }
         }
         if self.orders.is_empty() {
-            self.agenda.at(self.now + LOOK, Happening::Operator);
+            self.agenda
+                .schedule(self.now + POLL_INTERVAL, ScheduledEvent::Operator);
         }
         self.orders.extend(orders);
     }
 
     /// Advances the current membership change by one step.
-    pub(super) fn look_after_orders(&mut self) {
+    pub(super) fn advance_membership_change(&mut self) {
         let Some(order) = self.orders.front().copied() else {
             return;
         };
         let done = self.leader().and_then(|leader| {
             self.at_process(leader, |process| match order {
-                Order::Add(node) => process.add_member(node),
-                Order::Remove(node) => process.remove_member(node),
+                MembershipCommand::Add(node) => process.add_member(node),
+                MembershipCommand::Remove(node) => process.remove_member(node),
             })
         });
         if done == Some(true) {
             self.orders.pop_front();
             self.orders_done += 1;
             self.note(&format!("{order:?} is carried out"));
-            if let Order::Remove(node) = order {
+            if let MembershipCommand::Remove(node) = order {
                 let notice = self.dice.millis(0, 5_000);
-                self.agenda.at(self.now + notice, Happening::Retire(node));
+                self.agenda
+                    .schedule(self.now + notice, ScheduledEvent::Retire(node));
             }
         }
         if !self.orders.is_empty() {
-            self.agenda.at(self.now + LOOK, Happening::Operator);
+            self.agenda
+                .schedule(self.now + POLL_INTERVAL, ScheduledEvent::Operator);
         }
     }
 
     /// Runs an operator command on a node.
-    pub(super) fn request(&mut self, node: u64, request: Request) {
-        if let Request::Drain(drained) = request
+    pub(super) fn request(&mut self, node: u64, request: OperatorCommand) {
+        if let OperatorCommand::Drain(drained) = request
             && self.setup.reclaims
         {
             self.at_process(drained, Process::note_drained);
         }
         self.at_process(node, |process| match request {
-            Request::Drain(node) => process.move_groups(Some(node), None),
-            Request::Undrain(node) => process.move_groups(None, Some(node)),
-            Request::Rebalance => process.move_groups(None, None),
-            Request::PassLead => process.pass_lead(),
+            OperatorCommand::Drain(node) => process.move_groups(Some(node), None),
+            OperatorCommand::Undrain(node) => process.move_groups(None, Some(node)),
+            OperatorCommand::Rebalance => process.move_groups(None, None),
+            OperatorCommand::PassLead => process.pass_lead(),
         });
     }
 
     /// Injects a panic, or a CoA or Disconnect request, on a random node. This is not recorded as a
     /// disturbance, because other subscribers must be unaffected.
-    pub(super) fn meddle(&mut self, mut dice: Dice) {
+    pub(super) fn inject_panic_or_coa(&mut self, mut dice: SimRng) {
         let nodes: Vec<u64> = self.machines.keys().copied().collect();
         if !self.troubled {
             // A restart or a failover would hide that a session has not recovered, so the last panics come after those.
@@ -142,13 +145,13 @@ impl World {
         }
         let node = dice.pick(&nodes).expect("there are nodes");
         if let Some(what) = self
-            .at_process(node, |process| process.meddle(&mut dice))
+            .at_process(node, |process| process.inject_panic_or_coa(&mut dice))
             .flatten()
         {
             self.note(&format!("node {node}: {what}"));
         }
         let next = self.now + dice.millis(0, 8_000);
-        self.agenda.at(next, Happening::Meddling(dice));
+        self.agenda.schedule(next, ScheduledEvent::Meddling(dice));
     }
 
     /// Switches a machine off permanently.
@@ -157,14 +160,14 @@ impl World {
             .get_mut(&node)
             .expect("a node that there is")
             .retire();
-        self.die(node, Death::Killed, Duration::ZERO);
+        self.die(node, CrashKind::Killed, Duration::ZERO);
         self.note(&format!("node {node} is switched off for good"));
     }
 
     fn at_process<R>(&mut self, node: u64, act: impl FnOnce(&mut Process) -> R) -> Option<R> {
         let now = self.now;
         let machine = self.machines.get_mut(&node).expect("a node that there is");
-        let (result, out) = machine.order(now, act)?;
+        let (result, out) = machine.run_command(now, act)?;
         self.send_all(node, out);
         Some(result)
     }

@@ -7,10 +7,10 @@ use holdfast_cluster::records::TunnelState;
 use holdfast_protocol::TunnelId;
 use holdfast_telemetry::metrics::Counter;
 
-use super::{Happening, Sickness, World};
+use super::{ScheduledEvent, TimingFault, World};
 use crate::sim::faults::Fault;
-use crate::sim::network::Place;
-use crate::sim::node::Death;
+use crate::sim::network::NetworkHost;
+use crate::sim::node::CrashKind;
 
 /// Between two outages, every LAC has either got an answer or given up.
 const PAUSE: Duration = Duration::from_secs(45);
@@ -73,9 +73,9 @@ impl World {
                 self.note(&format!("nodes {nodes:?} are dead until {until:?}"));
                 for node in nodes {
                     let death = if self.dice.happens(500) {
-                        Death::Killed
+                        CrashKind::Killed
                     } else {
-                        Death::PowerLoss
+                        CrashKind::PowerLoss
                     };
                     let back = until - self.now - self.dice.millis(0, 3_000);
                     self.die(node, death, back);
@@ -90,7 +90,7 @@ impl World {
                     self.outages
                         .discarded
                         .extend(self.lacs[lac].approach_wrap(self.now));
-                    self.settle_lac(lac);
+                    self.flush_lac(lac);
                 }
             }
             Step::Route(node) => self.outages.forced_route = node,
@@ -105,7 +105,7 @@ impl World {
         }
         self.outages.protected.clear();
         self.outages.shard_restarts = None;
-        self.disturb(lasts);
+        self.record_disturbance(lasts);
         self.after(lasts + PAUSE, Step::Draw);
         let mut majority: Vec<u64> = (1..=self.setup.nodes).collect();
         // A witness comes last and has no LACs, so it is never the survivor.
@@ -115,7 +115,7 @@ impl World {
         match self.dice.below(6) {
             0 => return self.flap(&survivors, &majority, lasts),
             1 => {
-                self.sicken(Sickness::StalledDisks, lasts);
+                self.inject_timing_fault(TimingFault::StalledDisks, lasts);
                 self.outages.shard_restarts = Some(self.metrics.get(Counter::ArbiterRestarts));
                 survivors.extend(majority);
             }
@@ -162,11 +162,13 @@ impl World {
     }
 
     fn partition(&mut self, one: &[u64], other: &[u64], lasts: Duration) {
-        let pairs = one
-            .iter()
-            .flat_map(|a| other.iter().map(|b| (Place::Node(*a), Place::Node(*b))));
+        let pairs = one.iter().flat_map(|a| {
+            other
+                .iter()
+                .map(|b| (NetworkHost::Node(*a), NetworkHost::Node(*b)))
+        });
         let ways = pairs.flat_map(|(a, b)| [(a, b), (b, a)]).collect();
-        self.inflict(Fault::Cut { ways, lasts });
+        self.inject_fault(Fault::Cut { ways, lasts });
     }
 
     fn tunnels_in_use(&self, node: u64) -> BTreeSet<TunnelId> {
@@ -182,6 +184,7 @@ impl World {
     }
 
     fn after(&mut self, delay: Duration, step: Step) {
-        self.agenda.at(self.now + delay, Happening::Outage(step));
+        self.agenda
+            .schedule(self.now + delay, ScheduledEvent::Outage(step));
     }
 }

@@ -5,54 +5,59 @@ use std::time::Duration;
 
 use holdfast_cluster::ways::{Extent, Found, Way, Ways};
 
-use super::{Happening, World};
-use crate::sim::faults::NOTICED;
-use crate::sim::links::{Break, Gap, Lost, Side};
-use crate::sim::network::Place;
+use super::{ScheduledEvent, World};
+use crate::sim::faults::BFD_DETECTION_TIME;
+use crate::sim::links::{LinkFailure, LossDirection, RouteOutage, Side};
+use crate::sim::network::NetworkHost;
 use crate::sim::node::{Machine, Routes};
 
 /// Maximum time for routes to return after a link recovers. Nodes on the same router may therefore recover
 /// this far apart.
-const SETTLED: Duration = Duration::from_secs(5);
+const BGP_CONVERGENCE_MAX: Duration = Duration::from_secs(5);
 /// Interval between checks of whether a link failure still affects service.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Other nodes rely on a node's routes once they have been present for this long.
-const SURE: Duration = Duration::from_secs(8);
+const ROUTE_STABLE_TIME: Duration = Duration::from_secs(8);
 /// A process that starts without a route waits this long before it declares the route lost.
-const GRACE: Duration = Duration::from_secs(16);
+const STARTUP_GRACE: Duration = Duration::from_secs(16);
 /// A process treats an outage that begins within this time of its start as if the route had never existed.
-const FIRST_LOOKS: Duration = Duration::from_secs(3);
+const STARTUP_WINDOW: Duration = Duration::from_secs(3);
 
 impl World {
-    pub(super) fn break_links(&mut self, nodes: &[u64], side: Side, lost: Lost, lasts: Duration) {
+    pub(super) fn break_links(&mut self, nodes: &[u64], side: Side, lost: LossDirection, lasts: Duration) {
         for node in nodes {
-            let failure = Break {
+            let failure = LinkFailure {
                 lost,
                 lasts,
-                noticed_after: self.dice.between(NOTICED.0, NOTICED.1),
-                settled_after: self.dice.between(Duration::ZERO, SETTLED),
+                noticed_after: self.dice.between(BFD_DETECTION_TIME.0, BFD_DETECTION_TIME.1),
+                settled_after: self.dice.between(Duration::ZERO, BGP_CONVERGENCE_MAX),
             };
             self.links.fail(self.now, *node, side, failure);
         }
-        self.agenda.at(self.now + LOOK, Happening::Links);
+        self.agenda
+            .schedule(self.now + POLL_INTERVAL, ScheduledEvent::Links);
     }
 
     /// Records a disturbance while link failures may cause LACs to time out. If some node has a stable route
     /// to the LACs, the others hand their groups over to it, and the LACs must be served normally.
-    pub(super) fn look_at_links(&mut self) {
-        if self.links.whole_from() + SURE < self.now {
+    pub(super) fn check_links(&mut self) {
+        if self.links.restored_at() + ROUTE_STABLE_TIME < self.now {
             return;
         }
         let owners = || self.machines.values().filter(|machine| self.may_own(machine));
         let is_sure = |machine: &Machine| {
             let gap = self.links.last_gap(self.now, machine.id(), Side::Lacs);
-            gap.is_none_or(|gap| gap.until + SURE < self.now)
+            gap.is_none_or(|gap| gap.until + ROUTE_STABLE_TIME < self.now)
         };
-        let waits = |machine: &Machine| self.lacks_since(machine).is_some_and(|since| since > self.now);
+        let waits = |machine: &Machine| {
+            self.route_missing_since(machine)
+                .is_some_and(|since| since > self.now)
+        };
         if !owners().any(is_sure) || owners().any(waits) {
-            self.disturb(Duration::ZERO);
+            self.record_disturbance(Duration::ZERO);
         }
-        self.agenda.at(self.now + LOOK, Happening::Links);
+        self.agenda
+            .schedule(self.now + POLL_INTERVAL, ScheduledEvent::Links);
     }
 
     /// Returns whether a node can own groups: it is running, not retired and not a witness.
@@ -61,7 +66,7 @@ impl World {
     }
 
     /// Updates a node's kernel routes from the current state of its links.
-    pub(super) fn show_routes(&mut self, node: u64) {
+    pub(super) fn update_routes(&mut self, node: u64) {
         let has = |side| self.links.has_routes(self.now, node, side);
         let (lacs, core) = (has(Side::Lacs), has(Side::Core));
         let routes = Routes {
@@ -77,34 +82,34 @@ impl World {
         machine.set_routes(routes);
     }
 
-    /// Returns whether the routes of all links have been present for `SURE`.
+    /// Returns whether the routes of all links have been present for `ROUTE_STABLE_TIME`.
     pub fn has_all_links(&self) -> bool {
-        self.links.whole_from() + SURE < self.now
+        self.links.restored_at() + ROUTE_STABLE_TIME < self.now
     }
 
-    fn gaps(&self, node: u64) -> impl Iterator<Item = Gap> {
+    fn gaps(&self, node: u64) -> impl Iterator<Item = RouteOutage> {
         let gaps = [Side::Lacs, Side::Core].map(|side| self.links.last_gap(self.now, node, side));
         gaps.into_iter().flatten()
     }
 
     /// Returns since when a node has had routes to both the LACs and the core. `None` if one is missing.
-    pub fn has_both_since(&self, node: u64) -> Option<Duration> {
+    pub fn has_both_routes_since(&self, node: u64) -> Option<Duration> {
         let ends = self.gaps(node).map(|gap| gap.until);
         Some(ends.max().unwrap_or_default()).filter(|end| *end <= self.now)
     }
 
     /// Returns the time from which a node's process should have detected a missing route. The time may be in
     /// the future.
-    pub fn lacks_since(&self, machine: &Machine) -> Option<Duration> {
+    pub fn route_missing_since(&self, machine: &Machine) -> Option<Duration> {
         let known = [Side::Lacs, Side::Core].into_iter().filter_map(|side| {
             let gap = self.links.last_gap(self.now, machine.id(), side)?;
-            let is_old = self.began_without(machine, side)?;
+            let is_old = self.started_without_route(machine, side)?;
             match side {
                 _ if gap.is_over(self.now) => None,
                 // The process expects a core route only after another node has reported one, and its grace
                 // period starts then.
                 Side::Core if is_old => None,
-                Side::Lacs if is_old => Some(self.sees_since(machine) + GRACE),
+                Side::Lacs if is_old => Some(self.monitors_lacs_since(machine) + STARTUP_GRACE),
                 Side::Lacs | Side::Core => Some(gap.from),
             }
         });
@@ -113,18 +118,18 @@ impl World {
 
     /// Returns whether the latest outage began before the process could see the route. `None` if there was no
     /// outage.
-    fn began_without(&self, machine: &Machine, side: Side) -> Option<bool> {
+    fn started_without_route(&self, machine: &Machine, side: Side) -> Option<bool> {
         let troubled = self
             .links
-            .troubled_since(self.now, machine.id(), side, FIRST_LOOKS)?;
-        Some(troubled < machine.started() + FIRST_LOOKS)
+            .outage_start(self.now, machine.id(), side, STARTUP_WINDOW)?;
+        Some(troubled < machine.started() + STARTUP_WINDOW)
     }
 
     /// Returns since when a process has been checking its routes to LACs without a pause. A new member has no
     /// LAC addresses until it has the table.
-    fn sees_since(&self, machine: &Machine) -> Duration {
+    fn monitors_lacs_since(&self, machine: &Machine) -> Duration {
         let awake = machine.steady_since().unwrap_or(self.now);
-        let blind_for = machine.running().and_then(|process| process.blind_for());
+        let blind_for = machine.running().and_then(|process| process.time_to_first_lac());
         blind_for
             .map_or(self.now, |blind_for| machine.started() + blind_for)
             .max(awake)
@@ -132,9 +137,11 @@ impl World {
 
     /// Returns since when two nodes have run without a pause and been connected by both streams and
     /// datagrams. `None` if one is not running.
-    pub fn in_touch_since(&self, one: u64, other: u64) -> Option<Duration> {
+    pub fn connected_since(&self, one: u64, other: u64) -> Option<Duration> {
         let steady = |node| self.machines.get(&node)?.steady_since();
-        let network = self.network.whole_from(Place::Node(one), Place::Node(other));
+        let network = self
+            .network
+            .restored_at(NetworkHost::Node(one), NetworkHost::Node(other));
         Some(network.max(steady(one)?).max(steady(other)?))
     }
 
@@ -142,12 +149,18 @@ impl World {
     /// information is up to `late` old. The worst case applies when the node loses groups, and the best when
     /// it gains groups. A route that was missing for more than `missed` is trusted only after it has been
     /// back for `back`.
-    pub fn extents(&self, node: u64, late: Duration, missed: Duration, back: Duration) -> (Extent, Extent) {
+    pub fn reachability_bounds(
+        &self,
+        node: u64,
+        late: Duration,
+        missed: Duration,
+        back: Duration,
+    ) -> (Extent, Extent) {
         // A process does not detect an outage that began and ended while it was paused or had no LAC
         // addresses.
         let machine = self.machines.get(&node);
         let awake = machine.and_then(Machine::steady_since).unwrap_or(self.now);
-        let seeing = machine.map_or(self.now, |machine| self.sees_since(machine));
+        let seeing = machine.map_or(self.now, |machine| self.monitors_lacs_since(machine));
         let of = |side| {
             let awake = match side {
                 Side::Lacs => seeing,
@@ -158,11 +171,11 @@ impl World {
             };
             let lost = gap.until + late > self.now;
             let gone = gap.from + late < self.now && !gap.is_over(self.now);
-            let is_old = machine.and_then(|machine| self.began_without(machine, side)) == Some(true);
+            let is_old = machine.and_then(|machine| self.started_without_route(machine, side)) == Some(true);
             let missed_from = match side {
                 // A process that has never had a core route does not report it as lost.
                 Side::Core if is_old => gap.until,
-                Side::Lacs if is_old => awake + GRACE,
+                Side::Lacs if is_old => awake + STARTUP_GRACE,
                 Side::Lacs | Side::Core => gap.from.max(awake),
             };
             let was_missed = gap.until.saturating_sub(missed_from) > missed;

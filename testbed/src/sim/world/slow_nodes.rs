@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use holdfast_cluster::Timers;
 
-use super::{Happening, World};
-use crate::sim::faults::{Fault, cut_off};
-use crate::sim::rng::Dice;
+use super::{ScheduledEvent, World};
+use crate::sim::faults::{Fault, draw_partition};
+use crate::sim::rng::SimRng;
 
 /// A fault that slows nodes down or changes their timers.
 #[derive(Clone, Debug)]
-pub enum Sickness {
+pub enum TimingFault {
     /// The processes alternate between paused and running, as under a CPU quota.
-    Throttled { nodes: Vec<u64>, cycle: Cycle },
+    Throttled { nodes: Vec<u64>, cycle: ThrottleCycle },
     /// Disk syncs block on all nodes until the fault ends.
     StalledDisks,
     /// All members have this round-trip time to each other.
@@ -24,7 +24,7 @@ pub enum Sickness {
 
 /// For how long a throttled process is stopped, and for how long it runs.
 #[derive(Clone, Copy, Debug)]
-pub struct Cycle {
+pub struct ThrottleCycle {
     pub stopped: Duration,
     pub running: Duration,
 }
@@ -33,59 +33,62 @@ pub struct Cycle {
 #[derive(Debug)]
 pub(super) enum Step {
     /// Chooses the next timing fault.
-    Draw(Dice),
+    Draw(SimRng),
     Stop {
         node: u64,
-        cycle: Cycle,
+        cycle: ThrottleCycle,
         until: Duration,
     },
     /// A partition, while the timers change.
     Cut(Fault),
-    End(Sickness),
+    End(TimingFault),
 }
 
 impl World {
     /// Injects a timing fault for the duration `lasts`.
-    pub fn sicken(&mut self, sickness: Sickness, lasts: Duration) {
+    pub fn inject_timing_fault(&mut self, sickness: TimingFault, lasts: Duration) {
         self.note(&format!("{sickness:?} for {lasts:?}"));
         let until = self.now + lasts;
         match &sickness {
-            Sickness::Throttled { nodes, cycle } => {
-                self.disturb(lasts + cycle.stopped);
+            TimingFault::Throttled { nodes, cycle } => {
+                self.record_disturbance(lasts + cycle.stopped);
                 for node in nodes.iter().copied() {
                     let first = self.now + self.dice.between(Duration::ZERO, cycle.stopped);
                     let cycle = *cycle;
                     self.agenda
-                        .at(first, Happening::Sickness(Step::Stop { node, cycle, until }));
+                        .schedule(first, ScheduledEvent::Sickness(Step::Stop { node, cycle, until }));
                 }
             }
-            Sickness::StalledDisks => {
-                self.disturb(lasts);
+            TimingFault::StalledDisks => {
+                self.record_disturbance(lasts);
                 self.machines
                     .values_mut()
                     .for_each(|machine| machine.stall_disk(until));
             }
-            Sickness::FarApart { round_trip } => {
-                self.disturb(lasts);
+            TimingFault::FarApart { round_trip } => {
+                self.record_disturbance(lasts);
                 self.network.set_distance(*round_trip / 2);
             }
-            Sickness::Timeout { node, timeout } => self.set_shortest_timeout(*node, *timeout),
+            TimingFault::Timeout { node, timeout } => self.set_shortest_timeout(*node, *timeout),
         }
-        self.agenda.at(until, Happening::Sickness(Step::End(sickness)));
+        self.agenda
+            .schedule(until, ScheduledEvent::Sickness(Step::End(sickness)));
     }
 
-    pub(super) fn take_step(&mut self, step: Step) {
+    pub(super) fn continue_timing_fault(&mut self, step: Step) {
         match step {
-            Step::Draw(dice) if self.troubled => self.draw_sickness(dice),
+            Step::Draw(dice) if self.troubled => self.draw_timing_fault(dice),
             Step::Stop { node, cycle, until } if self.troubled && self.now < until => {
                 self.stop(node, cycle.stopped);
                 let next = self.now + cycle.stopped + cycle.running;
                 self.agenda
-                    .at(next, Happening::Sickness(Step::Stop { node, cycle, until }));
+                    .schedule(next, ScheduledEvent::Sickness(Step::Stop { node, cycle, until }));
             }
-            Step::Cut(fault) if self.troubled => self.inflict(fault),
-            Step::End(Sickness::FarApart { .. }) => self.network.set_distance(Duration::ZERO),
-            Step::End(Sickness::Timeout { node, .. }) => self.set_shortest_timeout(node, Timers::TIMEOUT_MIN),
+            Step::Cut(fault) if self.troubled => self.inject_fault(fault),
+            Step::End(TimingFault::FarApart { .. }) => self.network.set_distance(Duration::ZERO),
+            Step::End(TimingFault::Timeout { node, .. }) => {
+                self.set_shortest_timeout(node, Timers::TIMEOUT_MIN)
+            }
             Step::Draw(_) | Step::Stop { .. } | Step::Cut(_) | Step::End(_) => {}
         }
     }
@@ -95,20 +98,20 @@ impl World {
         machine.set_shortest_timeout(timeout);
     }
 
-    fn draw_sickness(&mut self, mut dice: Dice) {
+    fn draw_timing_fault(&mut self, mut dice: SimRng) {
         let nodes: Vec<u64> = self.machines.keys().copied().collect();
         let node = dice.pick(&nodes).expect("there are nodes");
         let lasts = dice.millis(2_000, 15_000);
         let sickness = match dice.below(8) {
-            kind @ 0..3 => Sickness::Throttled {
+            kind @ 0..3 => TimingFault::Throttled {
                 nodes: if kind == 0 { nodes } else { vec![node] },
-                cycle: Cycle {
+                cycle: ThrottleCycle {
                     stopped: dice.millis(80, 600),
                     running: dice.millis(10, 100),
                 },
             },
-            3 => Sickness::StalledDisks,
-            4..6 => Sickness::FarApart {
+            3 => TimingFault::StalledDisks,
+            4..6 => TimingFault::FarApart {
                 round_trip: dice.millis(40, 200),
             },
             _ => {
@@ -117,18 +120,19 @@ impl World {
                 for change in [Duration::ZERO, lasts + hold] {
                     let victim = self.leader().filter(|_| dice.happens(700)).unwrap_or(node);
                     let cut = Fault::Cut {
-                        ways: cut_off(&mut dice, victim, &nodes),
+                        ways: draw_partition(&mut dice, victim, &nodes),
                         lasts: dice.millis(200, 5_000),
                     };
                     let at = self.now + change + dice.millis(0, 60);
-                    self.agenda.at(at, Happening::Sickness(Step::Cut(cut)));
+                    self.agenda.schedule(at, ScheduledEvent::Sickness(Step::Cut(cut)));
                 }
                 let timeout = dice.between(Timers::TIMEOUT_MIN, Timers::TIMEOUT_MAX);
-                Sickness::Timeout { node, timeout }
+                TimingFault::Timeout { node, timeout }
             }
         };
-        self.sicken(sickness, lasts);
+        self.inject_timing_fault(sickness, lasts);
         let next = self.now + lasts + dice.millis(5_000, 50_000);
-        self.agenda.at(next, Happening::Sickness(Step::Draw(dice)));
+        self.agenda
+            .schedule(next, ScheduledEvent::Sickness(Step::Draw(dice)));
     }
 }

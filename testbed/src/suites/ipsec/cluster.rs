@@ -2,7 +2,7 @@
 
 use std::net::Ipv4Addr;
 
-use holdfast_host::command::{own_program, run};
+use holdfast_host::command::{current_executable, run};
 use holdfast_host::{Error, Result};
 use holdfast_lab::Lab;
 use holdfast_lab::capture::retry;
@@ -12,7 +12,7 @@ use super::fixture::{self, LNS, Node, POOL, dial, initiate, ping, wait_online};
 
 const NODES: u8 = 3;
 
-pub fn holder_dies(image: &Image) -> Result<()> {
+pub fn ipsec_address_fails_over(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let mut nodes = start_cluster(&lab, image)?;
     let holder = nodes.remove(find_holder(&nodes)?);
@@ -20,14 +20,14 @@ pub fn holder_dies(image: &Image) -> Result<()> {
     let captures = captures.collect::<Result<Vec<_>>>()?;
     let capture_of = |node: &Node| &captures[usize::from(node.guest.address.octets()[3] - 2)];
     // The packets from the core enter at a node that has no SA.
-    holder.attract(&lab, LNS)?;
-    nodes[0].attract(&lab, POOL)?;
+    holder.route_here(&lab, LNS)?;
+    nodes[0].route_here(&lab, POOL)?;
     let guest = fixture::boot(&lab, image)?;
     fixture::start_client_charon(&guest, fixture::IKEV2)?;
     initiate(&guest)?;
     let client = dial(&guest, "ada")?;
-    let address = holder.explain(wait_online(&client))?;
-    holder.explain(retry(|| ping(&lab, address)))?;
+    let address = holder.with_logs(wait_online(&client))?;
+    holder.with_logs(retry(|| ping(&lab, address)))?;
     nodes[0].expect("why ada", "IPsec protects the tunnel: SPI ")?;
     let _pings = fixture::keep_pinging(&lab, address)?;
     fixture::expect_only_esp(&lab, capture_of(&holder), &holder.guest, LNS)?;
@@ -37,13 +37,13 @@ pub fn holder_dies(image: &Image) -> Result<()> {
         0 => (&nodes[0], &nodes[1]),
         _ => (&nodes[1], &nodes[0]),
     };
-    successor.attract(&lab, LNS)?;
-    other.attract(&lab, POOL)?;
+    successor.route_here(&lab, LNS)?;
+    other.route_here(&lab, POOL)?;
     other.expect("why ada", "has no IPsec SA")?;
     // As after the client's dead peer detection.
     guest.check("swanctl --terminate --force --ike l2tp")?;
     initiate(&guest)?;
-    successor.explain(retry(|| ping(&lab, address)))?;
+    successor.with_logs(retry(|| ping(&lab, address)))?;
     client.expect_undisturbed()?;
     fixture::expect_only_esp(&lab, capture_of(successor), &successor.guest, LNS)?;
     fixture::expect_no_clear_text(&lab, capture_of(other), &other.guest, LNS).map(drop)
@@ -52,7 +52,7 @@ pub fn holder_dies(image: &Image) -> Result<()> {
 fn start_cluster(lab: &Lab, image: &Image) -> Result<Vec<Node>> {
     let folder = lab.directory().join("certificates");
     let member = |id: u8| format!("--member={id}={}:1710", Ipv4Addr::new(10, 71, 0, id + 1));
-    let mut init = std::process::Command::new(own_program().with_file_name("holdfast"));
+    let mut init = std::process::Command::new(current_executable().with_file_name("holdfast"));
     init.args(["cluster", "init", "--install", "/share"]).arg(&folder);
     run(init.args((1..=NODES).map(member)))?;
     let mut nodes = Vec::new();
@@ -73,13 +73,13 @@ fn start_cluster(lab: &Lab, image: &Image) -> Result<Vec<Node>> {
         ] {
             node.guest.put(&folder.join(name))?;
         }
-        fixture::start_charon(&node.guest, &node.ask("ipsec swanctl-config")?)?;
+        fixture::start_charon(&node.guest, &node.cli("ipsec swanctl-config")?)?;
         nodes.push(node);
     }
     nodes.iter().try_for_each(Node::start)?;
     nodes
         .iter()
-        .try_for_each(|node| node.explain(node.wait_ready()))?;
+        .try_for_each(|node| node.with_logs(node.wait_ready()))?;
     Ok(nodes)
 }
 
@@ -95,7 +95,7 @@ fn find_holder(nodes: &[Node]) -> Result<usize> {
             .collect::<Vec<_>>()[..]
         {
             [only] => Ok(only),
-            ref others => nodes[0].explain(Err(Error::unmet(format!("announced by {others:?}")))),
+            ref others => nodes[0].with_logs(Err(Error::unmet(format!("announced by {others:?}")))),
         }
     })
 }

@@ -3,15 +3,15 @@
 use std::net::Ipv4Addr;
 use std::process::Stdio;
 
-use holdfast_host::command::{own_program, run};
+use holdfast_host::command::{current_executable, run};
 use holdfast_host::{Error, Result};
 use holdfast_lab::capture::{Capture, retry};
 use holdfast_lab::dialup::{Client, Dialup};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::guest::Guest;
-use holdfast_lab::image::{Image, System};
+use holdfast_lab::image::{BootSettings, Image};
 use holdfast_lab::process::ProcessGroup;
-use holdfast_lab::{BEHIND_ADDRESS, LNS_ADDRESS as ROUTER, Lab};
+use holdfast_lab::{CORE_HOST_ADDRESS, LNS_ADDRESS as ROUTER, Lab};
 use serde_json::Value;
 
 /// The address that LACs dial.
@@ -47,7 +47,7 @@ swanctl {
 
 /// Boots a guest that has a default route to the router.
 pub fn boot(lab: &Lab, image: &Image) -> Result<Guest> {
-    let guest = lab.boot_system(&System {
+    let guest = lab.boot_system(&BootSettings {
         memory: "512M",
         ..image.client()
     })?;
@@ -130,7 +130,9 @@ pub fn initiate(guest: &Guest) -> Result<()> {
 
 /// Starts xl2tpd and dials, without waiting. The core is reachable only through PPP.
 pub fn dial<'g>(guest: &'g Guest, user: &str) -> Result<Client<'g>> {
-    guest.check(&format!("ip route replace unreachable {BEHIND_ADDRESS} metric 9"))?;
+    guest.check(&format!(
+        "ip route replace unreachable {CORE_HOST_ADDRESS} metric 9"
+    ))?;
     let dialup = Dialup {
         mru: 1492,
         // A client may dial before its SA exists, and that can take a minute on a busy machine.
@@ -148,7 +150,7 @@ pub fn wait_online(client: &Client<'_>) -> Result<Ipv4Addr> {
     let interface = (0..7)
         .find_map(|_| client.wait_up().ok())
         .map_or_else(|| client.wait_up(), Ok)?;
-    let route = format!("ip route replace {BEHIND_ADDRESS} dev {}", interface.name);
+    let route = format!("ip route replace {CORE_HOST_ADDRESS} dev {}", interface.name);
     client.guest.check(&route)?;
     Ok(interface.local)
 }
@@ -247,7 +249,7 @@ impl Node {
     /// Boots a guest and writes the configuration, to which `sections` adds. Each user's password is the user's name.
     pub fn boot(lab: &Lab, image: &Image, id: u8, sections: &str) -> Result<Self> {
         let guest = boot(lab, image)?;
-        guest.put(&own_program().with_file_name("holdfast"))?;
+        guest.put(&current_executable().with_file_name("holdfast"))?;
         let user = |name| format!("[[user]]\nname = '{name}'\npassword = '{name}'\n");
         let users = ["ada", "bob", "eve"].map(user).concat();
         guest.write(
@@ -265,7 +267,7 @@ impl Node {
     }
 
     /// Has the router send the packets for a prefix to this node.
-    pub fn attract(&self, lab: &Lab, prefix: impl std::fmt::Display) -> Result<()> {
+    pub fn route_here(&self, lab: &Lab, prefix: impl std::fmt::Display) -> Result<()> {
         lab.lns
             .ip(&format!("route replace {prefix} via {}", self.guest.address))
             .map(drop)
@@ -287,7 +289,7 @@ impl Node {
     }
 
     /// Runs a `holdfast` command and returns its output, ignoring the exit status.
-    pub fn ask(&self, command: &str) -> Result<String> {
+    pub fn cli(&self, command: &str) -> Result<String> {
         let output = self.guest.run(&format!(
             "/share/holdfast {command} --config /share/holdfast.toml"
         ))?;
@@ -295,14 +297,14 @@ impl Node {
     }
 
     pub fn json(&self, command: &str) -> Result<Value> {
-        let text = self.ask(&format!("{command} --json"))?;
+        let text = self.cli(&format!("{command} --json"))?;
         serde_json::from_str(&text).map_err(|_| Error::unmet(format!("holdfast {command}: {text}")))
     }
 
     /// Waits until the output of a command contains a text.
     pub fn expect(&self, command: &str, text: &str) -> Result<()> {
         retry(|| {
-            let said = self.ask(command)?;
+            let said = self.cli(command)?;
             expect_that(said.contains(text), || {
                 format!("holdfast {command} does not say {text:?}:\n{said}")
             })
@@ -320,7 +322,7 @@ impl Node {
     }
 
     /// Adds the logs to a failure.
-    pub fn explain<T>(&self, result: Result<T>) -> Result<T> {
+    pub fn with_logs<T>(&self, result: Result<T>) -> Result<T> {
         result.map_err(|error| {
             let charon = self.guest.read("charon.log");
             let charon: Vec<_> = charon.lines().collect();

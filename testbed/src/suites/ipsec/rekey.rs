@@ -9,7 +9,7 @@ use holdfast_lab::image::Image;
 
 use super::fixture::{self, IKEV2_PFS, LNS, Node, Proposals, WINDOWS, dial, initiate, ping, wait_online};
 use super::libreswan;
-use super::transport::{home, with_node};
+use super::transport::{boot_behind_nat, with_node};
 
 const MACOS: Proposals = Proposals(
     1,
@@ -45,11 +45,11 @@ pub fn with_pfs(image: &Image) -> Result<()> {
 /// Libreswan has no command that rekeys IKEv1, so its timers do.
 pub fn libreswan_clients(image: &Image) -> Result<()> {
     with_node(image, |lab, node| {
-        fixture::start_charon(&node.guest, &node.ask("ipsec swanctl-config")?)?;
+        fixture::start_charon(&node.guest, &node.cli("ipsec swanctl-config")?)?;
         for (user, ikev2) in [("ada", "no"), ("bob", "yes")] {
             // In IKEv2, Libreswan rejects the traffic selectors of transport mode behind a NAT (RFC 7296 §2.23.1).
             let guest = if ikev2 == "no" {
-                home(lab, image, 2)?
+                boot_behind_nat(lab, image, 2)?
             } else {
                 fixture::boot(lab, image)?
             };
@@ -75,7 +75,7 @@ pub fn libreswan_clients(image: &Image) -> Result<()> {
 pub fn twice(node: &Node, initiator: &Guest, traffic: impl Fn() -> Result<()>) -> Result<()> {
     let rekey = |state: &str| {
         let kind = if state == IKE { "ike" } else { "child" };
-        let id = newest(initiator, state)?;
+        let id = newest_sa_id(initiator, state)?;
         initiator
             .check(&format!("swanctl --rekey --{kind}-id {id}"))
             .map(drop)
@@ -95,10 +95,10 @@ pub fn through_rekeys(
     };
     let before = refusals();
     for state in [IKE, ESP, IKE, ESP] {
-        let old = newest(&node.guest, state)?;
+        let old = newest_sa_id(&node.guest, state)?;
         start(state)?;
         retry(|| {
-            expect_that(newest(&node.guest, state)? > old, || {
+            expect_that(newest_sa_id(&node.guest, state)? > old, || {
                 format!("no new SA is {state}")
             })
         })?;
@@ -109,7 +109,7 @@ pub fn through_rekeys(
 }
 
 /// Checks that the node has scheduled an expiry but no rekey, and that its SAs have the large replay window.
-pub fn expect_left_to_clients(node: &Node) -> Result<()> {
+pub fn expect_node_does_not_rekey(node: &Node) -> Result<()> {
     let sas = node.guest.check("swanctl --list-sas; ip xfrm state")?;
     let found =
         ["rekeying in", "reauth in", "expires in", "replay_window 1024"].map(|text| sas.contains(text));
@@ -125,8 +125,8 @@ fn strongswan_clients(
     node: &Node,
     proposals: [Proposals; 2],
 ) -> Result<[Guest; 2]> {
-    fixture::start_charon(&node.guest, &node.ask("ipsec swanctl-config")?)?;
-    let guests = [home(lab, image, 2)?, home(lab, image, 3)?];
+    fixture::start_charon(&node.guest, &node.cli("ipsec swanctl-config")?)?;
+    let guests = [boot_behind_nat(lab, image, 2)?, boot_behind_nat(lab, image, 3)?];
     let (mut clients, mut addresses) = (Vec::new(), Vec::new());
     for ((guest, proposals), user) in guests.iter().zip(proposals).zip(["ada", "bob"]) {
         fixture::start_client_charon(guest, proposals)?;
@@ -141,7 +141,7 @@ fn strongswan_clients(
         })?;
         client.expect_undisturbed()?;
     }
-    expect_left_to_clients(node)?;
+    expect_node_does_not_rekey(node)?;
     Ok(guests)
 }
 
@@ -150,7 +150,7 @@ fn expires(node: &Node, guest: &Guest) -> Result<()> {
     guest.check("swanctl --terminate --ike l2tp")?;
     fixture::load(
         &node.guest,
-        &fixture::with_setting(&node.ask("ipsec swanctl-config")?, "life_time", "5s"),
+        &fixture::with_setting(&node.cli("ipsec swanctl-config")?, "life_time", "5s"),
     )?;
     initiate(guest)?;
     retry(|| {
@@ -161,7 +161,7 @@ fn expires(node: &Node, guest: &Guest) -> Result<()> {
 }
 
 /// The highest ID of an SA in this state, or 0. charon counts the IDs up.
-fn newest(guest: &Guest, state: &str) -> Result<u32> {
+fn newest_sa_id(guest: &Guest, state: &str) -> Result<u32> {
     let sas = guest.check("swanctl --list-sas")?;
     let id = |line: &str| line.split_once('#')?.1.split_once(',')?.0.parse().ok();
     Ok(sas

@@ -18,7 +18,7 @@ const LAC: Ipv4Addr = Ipv4Addr::new(10, 99, 0, 1);
 const CONNECTION: &str = "holdfast-routed-0";
 
 pub fn one_node(image: &Image) -> Result<()> {
-    with_carrier(image, play)
+    with_carrier(image, run_scenario)
 }
 
 /// First the node rekeys, and then the gateway. The gateway has policies instead of an interface.
@@ -67,16 +67,16 @@ fn with_carrier(image: &Image, play: fn(&Lab, &Node, &mut Guest) -> Result<()>) 
     );
     let node = Node::boot(&lab, image, 1, &sections)?;
     let mut carrier = fixture::boot(&lab, image)?;
-    node.attract(&lab, LNS)?;
-    node.attract(&lab, POOL)?;
+    node.route_here(&lab, LNS)?;
+    node.route_here(&lab, POOL)?;
     lab.lns
         .ip(&format!("route add 10.99.0.0/24 via {}", carrier.address))?;
     let capture = fixture::capture(&lab, "tap0")?;
-    node.explain(play(&lab, &node, &mut carrier))?;
+    node.with_logs(play(&lab, &node, &mut carrier))?;
     fixture::expect_only_esp(&lab, &capture, &node.guest, node.guest.address)
 }
 
-fn play(lab: &Lab, node: &Node, carrier: &mut Guest) -> Result<()> {
+fn run_scenario(lab: &Lab, node: &Node, carrier: &mut Guest) -> Result<()> {
     node.start()?;
     node.expect("status", "this node has no IPsec interface")?;
     let (own, gateway) = (node.guest.address, carrier.address);
@@ -144,7 +144,7 @@ fn play(lab: &Lab, node: &Node, carrier: &mut Guest) -> Result<()> {
 }
 
 fn generate(node: &Node, local: Ipv4Addr, remote: Ipv4Addr) -> Result<String> {
-    node.ask(&format!(
+    node.cli(&format!(
         "ipsec swanctl-config --interface vti --gateway {local},{remote}"
     ))
 }

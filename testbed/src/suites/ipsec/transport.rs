@@ -22,30 +22,30 @@ const HOME_ROUTER: Ipv4Addr = Ipv4Addr::new(192, 168, 7, 1);
 const FOREIGN_SPI: &str = "0x0000f00d";
 
 pub fn one_node(image: &Image) -> Result<()> {
-    with_node(image, |lab, node| play(lab, image, node))
+    with_node(image, |lab, node| run_scenario(lab, image, node))
 }
 
 /// Runs a test with a started node and a NAT, and then checks what the node has sent.
 pub fn with_node(image: &Image, test: impl FnOnce(&Lab, &Node) -> Result<()>) -> Result<()> {
     let lab = Lab::build(image)?;
     let node = Node::boot(&lab, image, 1, PROFILE)?;
-    node.attract(&lab, LNS)?;
-    node.attract(&lab, POOL)?;
+    node.route_here(&lab, LNS)?;
+    node.route_here(&lab, POOL)?;
     let capture = fixture::capture(&lab, "tap0")?;
     node.start()?;
     start_nat(&lab)?;
-    node.explain(test(&lab, &node))?;
+    node.with_logs(test(&lab, &node))?;
     fixture::expect_only_esp(&lab, &capture, &node.guest, LNS)
 }
 
-fn play(lab: &Lab, image: &Image, node: &Node) -> Result<()> {
+fn run_scenario(lab: &Lab, image: &Image, node: &Node) -> Result<()> {
     let guests = [
-        home(lab, image, 2)?,
-        home(lab, image, 3)?,
+        boot_behind_nat(lab, image, 2)?,
+        boot_behind_nat(lab, image, 3)?,
         fixture::boot(lab, image)?,
     ];
     node.expect("status", "no IKE daemon listens")?;
-    fixture::start_charon(&node.guest, &node.ask("ipsec swanctl-config")?)?;
+    fixture::start_charon(&node.guest, &node.cli("ipsec swanctl-config")?)?;
 
     // This client dials before it has an SA, and connects with a later retransmission.
     let eve = dial(&guests[2], "eve")?;
@@ -78,7 +78,7 @@ fn play(lab: &Lab, image: &Image, node: &Node) -> Result<()> {
         .iter()
         .map(|address| fixture::keep_pinging(lab, *address))
         .collect::<Result<Vec<_>>>()?;
-    rekey::expect_left_to_clients(node)?;
+    rekey::expect_node_does_not_rekey(node)?;
     rekey::twice(node, &guests[1], || ping(lab, addresses[1]))?;
     lose_association(lab, node, &clients[0], addresses[0])?;
     node.kill_and_restart()?;
@@ -102,7 +102,7 @@ fn crash_charon(node: &Node, clients: &[Guest; 3], ping_all: impl Fn() -> Result
         1
     ))?;
     fixture::crash_charon(&node.guest)?;
-    fixture::start_charon(&node.guest, &node.ask("ipsec swanctl-config")?)?;
+    fixture::start_charon(&node.guest, &node.cli("ipsec swanctl-config")?)?;
     ping_all()?;
     // Add a stale policy, as a client with another L2TP port would leave. The kernel's timestamps are in
     // seconds.
@@ -141,7 +141,7 @@ fn lose_charon(node: &Node, clients: &[Guest]) -> Result<()> {
     node.guest
         .check("ip xfrm state flush; ip xfrm policy deleteall action allow")?;
     node.expect("status", "3 tunnels, 3 without an SA or route")?;
-    fixture::start_charon(&node.guest, &node.ask("ipsec swanctl-config")?)?;
+    fixture::start_charon(&node.guest, &node.cli("ipsec swanctl-config")?)?;
     for guest in clients {
         guest.check("swanctl --terminate --force --ike l2tp")?;
         initiate(guest)?;
@@ -159,7 +159,7 @@ fn start_nat(lab: &Lab) -> Result<()> {
 }
 
 /// Boots a guest behind the NAT.
-pub fn home(lab: &Lab, image: &Image, host: u8) -> Result<Guest> {
+pub fn boot_behind_nat(lab: &Lab, image: &Image, host: u8) -> Result<Guest> {
     let mut guest = fixture::boot(lab, image)?;
     let [a, b, c, _] = HOME_ROUTER.octets();
     guest.take_address(Ipv4Addr::new(a, b, c, host))?;

@@ -8,10 +8,10 @@ use holdfast_lab::error::expect_that;
 use holdfast_lab::freeradius::{FreeRadius, Record, SECRET};
 use holdfast_lab::node_config::{Settings, USER};
 
-use super::FEW;
-use super::fixture::{Node, SLOW, Stage, bed, settings, wait_for};
+use super::FEW_SESSIONS;
+use super::fixture::{KeeperFixture, Node, SLOW_PATH_TARGET, build_topology, settings, wait_for};
 
-/// In the order of [`super::packet_stream::Stream::moved`].
+/// In the order of [`super::packet_stream::PacketStream::moved`].
 const COUNTERS: [&str; 4] = [
     "Acct-Input-Packets",
     "Acct-Input-Octets",
@@ -20,24 +20,26 @@ const COUNTERS: [&str; 4] = [
 ];
 
 /// Checks that each Stop matches the delivered traffic exactly, after a kill and a restart under load.
-pub fn exact(program: &Path) -> Result<()> {
-    let bed = bed()?;
+pub fn stops_match_traffic(program: &Path) -> Result<()> {
+    let bed = build_topology()?;
     let users = format!("{USER} Cleartext-Password := \"{USER}\"\n");
     let radius = FreeRadius::start_in(&bed.server, &users)?;
     let settings = Settings {
         sections: format!("[[radius]]\naddress = \"127.0.0.1\"\nsecret = \"{SECRET}\"\n"),
         ..settings()
     };
-    Stage::play(Node::new(&bed, program, settings)?, FEW, |stage| {
-        wait_for("packets to go the slow way", || Ok(stage.stream.round_to(SLOW)))?;
+    KeeperFixture::run_scenario(Node::new(&bed, program, settings)?, FEW_SESSIONS, |stage| {
+        wait_for("packets to go the slow way", || {
+            Ok(stage.stream.round_to(SLOW_PATH_TARGET))
+        })?;
         stage.without_loss("kill -9 and SIGTERM with RADIUS", |node| {
             node.own.kill()?;
             node.start()?;
             node.own.terminate()?;
             node.start()
         })?;
-        stage.node.order("shutdown --disconnect")?;
-        wait_for("all Stops", || Ok(stops(&radius).len() == FEW as usize))?;
+        stage.node.command_with_config("shutdown --disconnect")?;
+        wait_for("all Stops", || Ok(stops(&radius).len() == FEW_SESSIONS as usize))?;
         let stops = stops(&radius);
         let mut all = stage.stream.subscribers.iter().zip(&stage.stream.moved);
         all.try_for_each(|(subscriber, moved)| {

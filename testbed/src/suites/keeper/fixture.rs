@@ -15,38 +15,39 @@ use holdfast_lab::node_api;
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
 use nix::unistd::Pid;
 
-use super::packet_stream::{PORT, Stream};
+use super::packet_stream::{PORT, PacketStream};
 use crate::bench::forwarding::sessions::{Layout, Sessions};
-use crate::bench::forwarding::topology::{Bed, CORE, LACS, SERVER};
+use crate::bench::forwarding::topology::{BenchTopology, CORE, LACS, SERVER};
 
 /// A destination near a router's address, so that the fast path passes its packets to the daemon.
-pub const SLOW: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(203, 0, 113, 50), PORT);
+pub const SLOW_PATH_TARGET: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(203, 0, 113, 50), PORT);
 /// Queues per interface. Real NICs have several too.
 const QUEUES: u8 = 4;
 /// Shorter than the fast path's lease, so that an expiry cannot pass a test that expects an explicit release.
-const PATIENCE: Duration = Duration::from_secs(45);
+const TIMEOUT: Duration = Duration::from_secs(45);
 
 /// Controls and inspects a daemon in the server namespace.
 #[derive(Debug)]
 pub struct Node<'a> {
     pub own: NodeUnderTest,
-    pub bed: &'a Bed,
+    pub bed: &'a BenchTopology,
 }
 
 #[derive(Debug)]
-pub struct Stage<'a> {
+pub struct KeeperFixture<'a> {
     pub node: Node<'a>,
-    pub stream: Stream,
+    pub stream: PacketStream,
     sessions: Sessions,
 }
 
 /// Builds the namespaces. GRO makes the veth peers use NAPI polling, as real NICs do.
-pub fn bed() -> Result<Bed> {
-    let bed = Bed::build(QUEUES)?;
+pub fn build_topology() -> Result<BenchTopology> {
+    let bed = BenchTopology::build(QUEUES)?;
     for far in [&bed.lac, &bed.core] {
         far.offload("eth0", "gro on")?;
     }
-    bed.core.ip(&format!("addr add {}/32 dev lo", SLOW.ip()))?;
+    bed.core
+        .ip(&format!("addr add {}/32 dev lo", SLOW_PATH_TARGET.ip()))?;
     bed.server.ip(&format!("route add default via {CORE}"))?;
     Ok(bed)
 }
@@ -62,7 +63,7 @@ pub fn settings() -> Settings {
 }
 
 pub fn wait_for(what: &str, is_so: impl FnMut() -> Result<bool>) -> Result<()> {
-    wait_within(PATIENCE, what, is_so)
+    wait_within(TIMEOUT, what, is_so)
 }
 
 pub fn wait_within(limit: Duration, what: &str, mut is_so: impl FnMut() -> Result<bool>) -> Result<()> {
@@ -75,7 +76,7 @@ pub fn wait_within(limit: Duration, what: &str, mut is_so: impl FnMut() -> Resul
 }
 
 impl<'a> Node<'a> {
-    pub fn new(bed: &'a Bed, program: &Path, settings: Settings) -> Result<Self> {
+    pub fn new(bed: &'a BenchTopology, program: &Path, settings: Settings) -> Result<Self> {
         let launcher = bed.server.launcher();
         let own = NodeUnderTest::with(program, &Settings { launcher, ..settings });
         let mut node = Self {
@@ -88,10 +89,10 @@ impl<'a> Node<'a> {
     /// Starts the node and waits until the keeper holds its fast path.
     pub fn start(&mut self) -> Result<()> {
         self.own.spawn()?;
-        self.wait_until_kept()
+        self.wait_for_keeper()
     }
 
-    pub fn wait_until_kept(&self) -> Result<()> {
+    pub fn wait_for_keeper(&self) -> Result<()> {
         wait_for("two cards and a keeper", || {
             let fast = node_api::status(&self.own.socket())
                 .ok()
@@ -110,7 +111,7 @@ impl<'a> Node<'a> {
     }
 
     /// Runs a `holdfast` command with this node's configuration.
-    pub fn order(&self, words: &str) -> Result<String> {
+    pub fn command_with_config(&self, words: &str) -> Result<String> {
         self.command(&format!("{words} --config {}", self.own.config_file().display()))
     }
 
@@ -145,7 +146,7 @@ impl<'a> Node<'a> {
     }
 
     /// Returns the number of ICMP Destination Unreachable messages that the host has sent.
-    pub fn refusals(&self) -> Result<String> {
+    pub fn unreachables_sent(&self) -> Result<String> {
         let counted = run(self
             .bed
             .server
@@ -162,12 +163,16 @@ impl<'a> Node<'a> {
     }
 }
 
-impl<'a> Stage<'a> {
+impl<'a> KeeperFixture<'a> {
     /// Connects `count` subscribers and runs `scenario`. Errors include the end of the node's log.
-    pub fn play(node: Node<'a>, count: u32, scenario: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
+    pub fn run_scenario(
+        node: Node<'a>,
+        count: u32,
+        scenario: impl FnOnce(&mut Self) -> Result<()>,
+    ) -> Result<()> {
         let with_log = |node: &Node<'_>, error| Error::unmet(format!("{error}\n{}", node.own.daemon.tail()));
         let sessions = dial(&node, count).map_err(|error| with_log(&node, error))?;
-        let stream = Stream::open(node.bed, &sessions)?;
+        let stream = PacketStream::open(node.bed, &sessions)?;
         let mut stage = Self {
             node,
             stream,
@@ -179,9 +184,9 @@ impl<'a> Stage<'a> {
 
     /// Waits until packets are forwarded. This also fills the kernel's neighbour table.
     pub fn wait_for_packets(&mut self) -> Result<()> {
-        self.node.wait_until_kept()?;
+        self.node.wait_for_keeper()?;
         wait_for("packets to pass", || Ok(self.stream.round()))?;
-        self.stream.tally();
+        self.stream.take_counts();
         Ok(())
     }
 
@@ -191,12 +196,12 @@ impl<'a> Stage<'a> {
         what: &str,
         deed: impl FnOnce(&mut Node<'_>) -> Result<()> + Send,
     ) -> Result<()> {
-        self.stream.tally();
+        self.stream.take_counts();
         let begun = Instant::now();
         let done = self.under_load(|stream| _ = stream.round(), deed);
         done.map_err(|error| Error::unmet(format!("{what}: {error}")))?;
         self.stream.round();
-        let tally = self.stream.tally();
+        let tally = self.stream.take_counts();
         println!("    {what}: {tally}, in {:.1} s", begun.elapsed().as_secs_f32());
         expect_that(tally.is_faultless(), || format!("{what}: {tally}"))
     }
@@ -204,7 +209,7 @@ impl<'a> Stage<'a> {
     /// Runs `deed` on the node, and calls `send` repeatedly until it has finished.
     pub fn under_load(
         &mut self,
-        send: impl Fn(&mut Stream),
+        send: impl Fn(&mut PacketStream),
         deed: impl FnOnce(&mut Node<'_>) -> Result<()> + Send,
     ) -> Result<()> {
         let Self { node, stream, .. } = self;
@@ -221,12 +226,12 @@ impl<'a> Stage<'a> {
     pub fn wait_for_silence(&mut self, after: &str) -> Result<()> {
         wait_for(&format!("the end of forwarding after {after}"), || {
             self.stream.round();
-            Ok(self.stream.tally().arrived == 0)
+            Ok(self.stream.take_counts().arrived == 0)
         })
     }
 
     /// Checks that no session was lost, and that each session's counters match the delivered traffic exactly.
-    pub fn expect_exact_accounts(&mut self) -> Result<()> {
+    pub fn expect_exact_counters(&mut self) -> Result<()> {
         let lost = self.sessions.lost()?;
         expect_that(lost == 0, || format!("{lost} sessions were lost"))?;
         let listed = node_api::sessions(&self.node.own.socket()).map_err(Error::unmet)?;

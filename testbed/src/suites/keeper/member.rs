@@ -11,16 +11,16 @@ use holdfast_lab::node_config::Settings;
 use holdfast_lab::{cleanup, node_api};
 use tempfile::TempDir;
 
-use super::FEW;
-use super::fixture::{Node, Stage, bed, settings, wait_for};
+use super::FEW_SESSIONS;
+use super::fixture::{KeeperFixture, Node, build_topology, settings, wait_for};
 
-pub fn stragglers(program: &Path) -> Result<()> {
+pub fn forwards_after_kill(program: &Path) -> Result<()> {
     let (_folder, keys) = keys(program)?;
-    let bed = bed()?;
+    let bed = build_topology()?;
     let mut other = Node::new(&bed, program, member(2, &keys, Settings::default()))?;
-    Stage::play(
+    KeeperFixture::run_scenario(
         Node::new(&bed, program, member(1, &keys, settings()))?,
-        FEW,
+        FEW_SESSIONS,
         |stage| {
             stage.without_loss("kill -9 of a member", |node| node.own.kill())?;
             let links = bed.server.ip("link")?;
@@ -32,17 +32,17 @@ pub fn stragglers(program: &Path) -> Result<()> {
             stage.wait_for_silence("the start of a process that has not followed the cluster")?;
             other.own.spawn()?;
             stage.wait_for_packets()?;
-            stage.expect_exact_accounts()?;
+            stage.expect_exact_counters()?;
             other.own.kill()?;
             stage.without_loss("kill -9 of both", |node| node.own.kill())?;
-            stage.node.order("cluster recover --force")?;
+            stage.node.command_with_config("cluster recover --force")?;
             stage.node.wait_until_gone()?;
             stage.node.own.spawn()?;
             stage.wait_for_packets()?;
             stage.without_loss("kill -9 of a cluster of one", |node| {
                 node.own.kill().and_then(|()| node.start())
             })?;
-            stage.expect_exact_accounts()
+            stage.expect_exact_counters()
         },
     )
 }
@@ -50,17 +50,17 @@ pub fn stragglers(program: &Path) -> Result<()> {
 /// Checks that a removed member, which has no lease, leaves no fast path behind when it is killed.
 pub fn removed(program: &Path) -> Result<()> {
     let (_folder, keys) = keys(program)?;
-    let bed = bed()?;
+    let bed = build_topology()?;
     let other = Node::new(&bed, program, member(2, &keys, Settings::default()))?;
-    Stage::play(
+    KeeperFixture::run_scenario(
         Node::new(&bed, program, member(1, &keys, settings()))?,
-        FEW,
+        FEW_SESSIONS,
         |stage| {
             for node in [&stage.node, &other] {
                 node.configure("witness = true", "")?;
-                node.order("reload")?;
+                node.command_with_config("reload")?;
             }
-            other.order("cluster remove 1")?;
+            other.command_with_config("cluster remove 1")?;
             let mut before = None;
             wait_for("packets to go the slow way", || {
                 stage.stream.round();
@@ -75,7 +75,7 @@ pub fn removed(program: &Path) -> Result<()> {
 }
 
 fn keys(program: &Path) -> Result<(TempDir, PathBuf)> {
-    let folder = cleanup::temporary_folder("holdfast-keys-").map_err(|source| Error::io("keys", source))?;
+    let folder = cleanup::temporary_dir("holdfast-keys-").map_err(|source| Error::io("keys", source))?;
     let keys = folder.path().join("keys");
     let members = ["--member", "1=127.0.0.1:1710", "--member", "2=127.0.0.2:1710"];
     run(Command::new(program)

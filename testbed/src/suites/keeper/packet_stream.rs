@@ -11,14 +11,14 @@ use nix::sys::socket::{setsockopt, sockopt};
 use crate::bench::forwarding::packet::{self, HEADERS};
 use crate::bench::forwarding::sessions::{Sessions, Subscriber};
 use crate::bench::forwarding::steering::PROBE_TOS;
-use crate::bench::forwarding::topology::{Bed, LACS, PROBED, SERVER};
+use crate::bench::forwarding::topology::{BenchTopology, LACS, PROBE_TARGET, SERVER};
 
 /// Maximum number of subscribers with traffic.
 const ACTIVE: usize = 4000;
 /// Packets per direction in one round. Fewer than a veth queue holds, so that a busy machine drops none.
 const ROUND: usize = 32;
 /// How long to wait for a round's packets. Late packets are still counted.
-const PATIENCE: Duration = Duration::from_millis(300);
+const ROUND_TIMEOUT: Duration = Duration::from_millis(300);
 const PAUSE: Duration = Duration::from_millis(1);
 pub const PORT: u16 = 4000;
 const BUFFER: usize = 16 << 20;
@@ -27,7 +27,7 @@ const DOWN: usize = 1;
 
 /// Sends the test packets and tracks the arrival of each.
 #[derive(Debug)]
-pub struct Stream {
+pub struct PacketStream {
     pub subscribers: Vec<Subscriber>,
     /// Delivered traffic of each subscriber: upstream packets and bytes, then downstream packets and bytes.
     pub moved: Vec<[u64; 4]>,
@@ -35,12 +35,12 @@ pub struct Stream {
     core: UdpSocket,
     /// For each packet number, whether it has arrived upstream and downstream.
     arrived: Vec<[bool; 2]>,
-    tally: Tally,
+    tally: DeliveryCounts,
 }
 
 /// Packet counts, summed over both directions.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Tally {
+pub struct DeliveryCounts {
     pub sent: u64,
     pub arrived: u64,
     pub doubled: u64,
@@ -48,8 +48,8 @@ pub struct Tally {
     pub astray: u64,
 }
 
-impl Stream {
-    pub fn open(bed: &Bed, sessions: &Sessions) -> Result<Self> {
+impl PacketStream {
+    pub fn open(bed: &BenchTopology, sessions: &Sessions) -> Result<Self> {
         let core = bed.core.enter(|| UdpSocket::bind(("0.0.0.0", PORT)))?;
         let opened = core.and_then(|core| Self::over(core, sessions));
         opened.map_err(|source| Error::io("the sockets of the load", source))
@@ -64,7 +64,7 @@ impl Stream {
         setsockopt(&core, sockopt::RcvBufForce, &BUFFER)?;
         setsockopt(&core, sockopt::Ipv4Tos, &PROBE_TOS.into())?;
         // Sample the whole range. Include the last subscriber, which a restarted process restores last.
-        let all = sessions.some(LACS, usize::MAX);
+        let all = sessions.first_subscribers(LACS, usize::MAX);
         let subscribers: Vec<_> = all
             .iter()
             .rev()
@@ -77,13 +77,13 @@ impl Stream {
             lacs,
             core,
             arrived: Vec::new(),
-            tally: Tally::default(),
+            tally: DeliveryCounts::default(),
         })
     }
 
     /// Sends one round of packets over the fast path. Returns whether all arrived.
     pub fn round(&mut self) -> bool {
-        self.round_to(SocketAddrV4::new(PROBED, PORT))
+        self.round_to(SocketAddrV4::new(PROBE_TARGET, PORT))
     }
 
     /// Sends one round with `host`, an address of the core, as the upstream destination. Returns whether all
@@ -91,7 +91,7 @@ impl Stream {
     pub fn round_to(&mut self, host: SocketAddrV4) -> bool {
         let first = self.arrived.len();
         (0..ROUND).for_each(|_| self.send(host));
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + ROUND_TIMEOUT;
         loop {
             let is_late = Instant::now() > until;
             sleep(PAUSE);
@@ -111,7 +111,7 @@ impl Stream {
     }
 
     /// Returns the counts since the previous call.
-    pub fn tally(&mut self) -> Tally {
+    pub fn take_counts(&mut self) -> DeliveryCounts {
         self.receive();
         std::mem::take(&mut self.tally)
     }
@@ -131,7 +131,7 @@ impl Stream {
     fn receive(&mut self) {
         let mut buffer = [0; 2048];
         while let Ok((length, from)) = self.core.recv_from(&mut buffer) {
-            self.note(UP, &buffer[..length], |subscriber| {
+            self.record_arrival(UP, &buffer[..length], |subscriber| {
                 from.ip() == subscriber.address
             });
         }
@@ -139,7 +139,7 @@ impl Stream {
             while let Ok(length) = self.lacs[lac].recv(&mut buffer) {
                 let payload =
                     packet::inner_packet(&buffer[..length]).and_then(|packet| packet.get(HEADERS..));
-                self.note(DOWN, payload.unwrap_or_default(), |Subscriber { ids, .. }| {
+                self.record_arrival(DOWN, payload.unwrap_or_default(), |Subscriber { ids, .. }| {
                     let named = [ids.tunnel, ids.session].map(u16::to_be_bytes);
                     usize::from(ids.lac) == lac && buffer[2..6] == *named.as_flattened()
                 });
@@ -147,7 +147,7 @@ impl Stream {
         }
     }
 
-    fn note(&mut self, way: usize, payload: &[u8], is_his: impl FnOnce(&Subscriber) -> bool) {
+    fn record_arrival(&mut self, way: usize, payload: &[u8], is_his: impl FnOnce(&Subscriber) -> bool) {
         let number = payload
             .first_chunk()
             .map_or(usize::MAX, |number| usize::from_be_bytes(*number));
@@ -169,13 +169,13 @@ impl Stream {
     }
 }
 
-impl Tally {
+impl DeliveryCounts {
     pub fn is_faultless(&self) -> bool {
         self.sent > 0 && (self.arrived, self.doubled, self.astray) == (self.sent, 0, 0)
     }
 }
 
-impl fmt::Display for Tally {
+impl fmt::Display for DeliveryCounts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             sent,

@@ -10,8 +10,8 @@ use holdfast_lab::freeradius::SECRET;
 use holdfast_lab::node_config::Settings;
 use holdfast_lab::{node_api, radclient};
 
-use super::FEW;
-use super::fixture::{Node, Stage, bed, settings};
+use super::FEW_SESSIONS;
+use super::fixture::{KeeperFixture, Node, build_topology, settings};
 
 const COA: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 3799);
 /// Number of subscribers that get new rate limits. The limits are far above their traffic.
@@ -19,7 +19,7 @@ const CHANGED: usize = 10;
 const RATES: [u64; 2] = [1_000_000_000, 2_000_000_000];
 
 pub fn under_load(program: &Path) -> Result<()> {
-    let bed = bed()?;
+    let bed = build_topology()?;
     let sections = format!(
         "[history]\ntrace_packets = true\n[coa]\nlisten = [\"{COA}\"]\n[[coa_client]]\naddress = \"{}\"\nsecret = \"{SECRET}\"\n",
         COA.ip()
@@ -28,7 +28,7 @@ pub fn under_load(program: &Path) -> Result<()> {
         sections,
         ..settings()
     };
-    Stage::play(Node::new(&bed, program, settings)?, FEW, |stage| {
+    KeeperFixture::run_scenario(Node::new(&bed, program, settings)?, FEW_SESSIONS, |stage| {
         let some = stage.stream.subscribers.iter().take(CHANGED);
         let addresses: Vec<Ipv4Addr> = some.map(|one| one.address).collect();
         stage.without_loss("new rates by CoA", |node| {
@@ -46,18 +46,19 @@ pub fn under_load(program: &Path) -> Result<()> {
             format!("{changed} sessions have their new rate")
         })?;
         stage.without_loss("a trace of somebody's packets", |node| {
-            let shown = node.order(&format!("trace {} --packets test --for 3s", addresses[0]))?;
+            let shown =
+                node.command_with_config(&format!("trace {} --packets test --for 3s", addresses[0]))?;
             expect_that(shown.contains("UDP"), || {
                 format!("none of his packets came up:\n{shown}")
             })
         })?;
-        stage.expect_exact_accounts()
+        stage.expect_exact_counters()
     })
 }
 
 fn set_rate(node: &Node<'_>, address: Ipv4Addr, rate: u64) -> Result<()> {
     let attributes =
         format!("Framed-IP-Address={address},WISPr-Bandwidth-Max-Up={rate},WISPr-Bandwidth-Max-Down={rate}");
-    let said = radclient::order(Some(&node.bed.server), COA, "coa", &attributes, SECRET)?;
+    let said = radclient::send_request(Some(&node.bed.server), COA, "coa", &attributes, SECRET)?;
     expect_that(said.contains("Received CoA-ACK"), || said.clone())
 }

@@ -12,26 +12,28 @@ use holdfast_lab::node_config::Settings;
 use holdfast_lab::process::ProcessGroup;
 use nix::sys::signal::{Signal, kill};
 
-use super::FEW;
-use super::fixture::{Node, SLOW, Stage, bed, settings, wait_for};
+use super::FEW_SESSIONS;
+use super::fixture::{KeeperFixture, Node, SLOW_PATH_TARGET, build_topology, settings, wait_for};
 use super::packet_stream::PORT;
 use crate::bench::forwarding::topology::{CORE, POOL, SERVER};
 
 /// Longer than the fast path's lease would be without linger.
-const ABSENCE: Duration = Duration::from_secs(2);
+const DOWNTIME: Duration = Duration::from_secs(2);
 /// Number of points during startup at which the process is killed.
-const MOMENTS: u32 = 6;
+const STARTUP_KILLS: u32 = 6;
 const OTHER_POOL: &str = "172.20.0.0/24";
 
 /// Checks that kills, restarts and an upgrade to the binary `next` lose no packets.
 pub fn restarts(program: &Path, next: &Path, sessions: u32) -> Result<()> {
-    let bed = bed()?;
-    Stage::play(Node::new(&bed, program, settings())?, sessions, |stage| {
-        let refusals = stage.node.refusals()?;
+    let bed = build_topology()?;
+    KeeperFixture::run_scenario(Node::new(&bed, program, settings())?, sessions, |stage| {
+        let refusals = stage.node.unreachables_sent()?;
         // The packet threads count these packets, and no checkpoint includes them yet.
-        wait_for("packets to go the slow way", || Ok(stage.stream.round_to(SLOW)))?;
-        stage.without_loss("kill -9", |node| node.own.kill().map(|()| sleep(ABSENCE)))?;
-        expect_that(!stage.stream.round_to(SLOW), || {
+        wait_for("packets to go the slow way", || {
+            Ok(stage.stream.round_to(SLOW_PATH_TARGET))
+        })?;
+        stage.without_loss("kill -9", |node| node.own.kill().map(|()| sleep(DOWNTIME)))?;
+        expect_that(!stage.stream.round_to(SLOW_PATH_TARGET), || {
             "the slow way needs no daemon".to_owned()
         })?;
         let begun = Instant::now();
@@ -40,7 +42,7 @@ pub fn restarts(program: &Path, next: &Path, sessions: u32) -> Result<()> {
         expect_that(stage.node.drops("backlog")? > 0, || {
             "what waited for the process is in no counter".to_owned()
         })?;
-        stage.expect_exact_accounts()?;
+        stage.expect_exact_counters()?;
         stage.without_loss("kills while it starts", |node| kill_while_starting(node, start))?;
         stage.without_loss("kill -9 of the keeper", kill_keeper)?;
         stage.without_loss("an upgrade, with more shards and pools", |node| {
@@ -48,20 +50,20 @@ pub fn restarts(program: &Path, next: &Path, sessions: u32) -> Result<()> {
         })?;
         stage.without_loss("fewer shards and pools", shrink)?;
         wait_for("packets to go the slow way again", || {
-            Ok(stage.stream.round_to(SLOW))
+            Ok(stage.stream.round_to(SLOW_PATH_TARGET))
         })?;
-        expect_that(stage.node.refusals()? == refusals, || {
+        expect_that(stage.node.unreachables_sent()? == refusals, || {
             "somebody was told \"unreachable\"".to_owned()
         })?;
-        stage.expect_exact_accounts()
+        stage.expect_exact_counters()
     })
 }
 
 fn kill_while_starting(node: &mut Node<'_>, start: Duration) -> Result<()> {
-    for moment in 0..MOMENTS {
+    for moment in 0..STARTUP_KILLS {
         node.own.kill()?;
         node.own.spawn()?;
-        sleep((start / MOMENTS).mul_f32(moment as f32 + rand::random::<f32>()));
+        sleep((start / STARTUP_KILLS).mul_f32(moment as f32 + rand::random::<f32>()));
     }
     node.own.kill()?;
     node.start()
@@ -81,7 +83,7 @@ fn kill_keeper(node: &mut Node<'_>) -> Result<()> {
     wait_for("another keeper", || {
         Ok(node.keeper()?.is_some_and(|next| next != first && has_tun(next)))
     })?;
-    node.wait_until_kept()
+    node.wait_for_keeper()
 }
 
 fn upgrade(node: &mut Node<'_>, next: &Path) -> Result<()> {
@@ -116,10 +118,10 @@ fn expect_route(node: &Node<'_>, which: &str, is_there: bool) -> Result<()> {
 }
 
 /// Checks that restarts withdraw only stale routes from the routing table that BIRD announces.
-pub fn announced(program: &Path) -> Result<()> {
-    let bed = bed()?;
+pub fn routes_stay_announced(program: &Path) -> Result<()> {
+    let bed = build_topology()?;
     let sections = format!("[anycast]\naddresses = [\"{}\"]\n", SERVER.ip());
-    Stage::play(
+    KeeperFixture::run_scenario(
         Node::new(
             &bed,
             program,
@@ -128,10 +130,10 @@ pub fn announced(program: &Path) -> Result<()> {
                 ..settings()
             },
         )?,
-        FEW,
+        FEW_SESSIONS,
         |stage| {
             expect_route(&stage.node, &format!("{POOL} dev holdfast0 table 1701"), true)?;
-            let path = stage.node.own.folder().join("routes");
+            let path = stage.node.own.directory().join("routes");
             let failed = |source| Error::io(&path, source);
             let file = fs::File::create(&path).map_err(failed)?;
             let _monitor =
@@ -163,9 +165,9 @@ pub fn announced(program: &Path) -> Result<()> {
 }
 
 /// Checks that subscribers cannot reach a protected router while the daemon is down or starting.
-pub fn protected(program: &Path) -> Result<()> {
-    let bed = bed()?;
-    Stage::play(Node::new(&bed, program, settings())?, 1000, |stage| {
+pub fn protection_survives_restart(program: &Path) -> Result<()> {
+    let bed = build_topology()?;
+    KeeperFixture::run_scenario(Node::new(&bed, program, settings())?, 1000, |stage| {
         stage.under_load(
             |stream| stream.burst_to(SocketAddrV4::new(CORE, PORT + 1)),
             |node| {
@@ -185,9 +187,9 @@ pub fn protected(program: &Path) -> Result<()> {
 
 /// Checks that the keeper cleans up when the linger time expires, and that traffic forwarded without the
 /// daemon is still counted.
-pub fn runs_out(program: &Path) -> Result<()> {
-    let (bed, tun_lines) = (bed()?, "linger = 2\n".to_owned());
-    Stage::play(
+pub fn linger_expires(program: &Path) -> Result<()> {
+    let (bed, tun_lines) = (build_topology()?, "linger = 2\n".to_owned());
+    KeeperFixture::run_scenario(
         Node::new(
             &bed,
             program,
@@ -196,21 +198,21 @@ pub fn runs_out(program: &Path) -> Result<()> {
                 ..settings()
             },
         )?,
-        FEW,
+        FEW_SESSIONS,
         |stage| {
             stage.node.own.kill()?;
             stage.wait_for_silence("the lease")?;
             stage.node.wait_until_gone()?;
             stage.node.start()?;
-            stage.expect_exact_accounts()
+            stage.expect_exact_counters()
         },
     )
 }
 
 /// Checks that operator commands and incompatible configuration changes release the keeper's resources.
-pub fn ended(program: &Path) -> Result<()> {
-    let bed = bed()?;
-    Stage::play(Node::new(&bed, program, settings())?, FEW, |stage| {
+pub fn resources_are_released(program: &Path) -> Result<()> {
+    let bed = build_topology()?;
+    KeeperFixture::run_scenario(Node::new(&bed, program, settings())?, FEW_SESSIONS, |stage| {
         let refused = stage.node.command("keeper --end");
         expect_that(refused.is_err(), || {
             "the keeper has let go of a node that runs".to_owned()
@@ -227,9 +229,11 @@ pub fn ended(program: &Path) -> Result<()> {
         stage.node.own.kill()?;
         bed.server.ip("link del holdfast0")?;
         stage.node.start()?;
-        wait_for("packets to go by a new TUN", || Ok(stage.stream.round_to(SLOW)))?;
-        stage.expect_exact_accounts()?;
-        stage.node.order("shutdown --disconnect")?;
+        wait_for("packets to go by a new TUN", || {
+            Ok(stage.stream.round_to(SLOW_PATH_TARGET))
+        })?;
+        stage.expect_exact_counters()?;
+        stage.node.command_with_config("shutdown --disconnect")?;
         stage.node.wait_until_gone()
     })
 }

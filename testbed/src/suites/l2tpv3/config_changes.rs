@@ -13,18 +13,18 @@ use holdfast_lab::namespace::Namespace;
 use holdfast_lab::node_config::{NodeUnderTest, Settings, USER};
 use holdfast_management::api::{EthernetInfo, TunnelInfo};
 
-use super::topology::{Bed, LAC, SECRET};
+use super::topology::{LAC, NamespacePair, SECRET};
 
 const WIRE: &str = "[[pseudowire]]\nname = 'w'\nlac = 'any'\ntrunk = 'trunk'\nvlan = 7\n";
 
 struct Lab {
-    bed: Bed,
+    bed: NamespacePair,
     lan: Namespace,
     nodes: [NodeUnderTest; 2],
 }
 
 pub fn follow_the_configuration(program: &Path, is_ipv6: bool) -> Result<()> {
-    let (bed, lan) = (Bed::build(program, is_ipv6)?, Namespace::create("lan")?);
+    let (bed, lan) = (NamespacePair::build(program, is_ipv6)?, Namespace::create("lan")?);
     cable(&bed.near, &lan, "trunk", "lan0")?;
     cable(&bed.far, &lan, "trunk", "lan1")?;
     if is_ipv6 {
@@ -44,7 +44,7 @@ pub fn follow_the_configuration(program: &Path, is_ipv6: bool) -> Result<()> {
     let far = bed.start(1, settings(String::new(), "100.121.0.0/16"))?;
     let nodes = [bed.start(0, settings(site + WIRE, "100.120.0.0/16"))?, far];
     let mut lab = Lab { bed, lan, nodes };
-    let played = lab.play();
+    let played = lab.run_scenario();
     played.map_err(|error| {
         Error::unmet(format!(
             "{error}\n{}\n{}",
@@ -55,7 +55,7 @@ pub fn follow_the_configuration(program: &Path, is_ipv6: bool) -> Result<()> {
 }
 
 impl Lab {
-    fn play(&mut self) -> Result<()> {
+    fn run_scenario(&mut self) -> Result<()> {
         retry(|| {
             expect_that(self.nodes[0].ask(&["sites"])?.contains(" up "), || {
                 "the site is down".to_owned()
@@ -70,8 +70,8 @@ impl Lab {
 
         self.reload(1, |text| text + "transport = 'ip'\n")?;
         retry(|| {
-            let tunnels: Vec<TunnelInfo> = self.ask(1, "tunnels")?;
-            let id = self.ask::<Vec<EthernetInfo>>(1, "pseudowires")?[0].tunnel_id;
+            let tunnels: Vec<TunnelInfo> = self.run_json(1, "tunnels")?;
+            let id = self.run_json::<Vec<EthernetInfo>>(1, "pseudowires")?[0].tunnel_id;
             expect_that(
                 tunnels
                     .iter()
@@ -84,7 +84,7 @@ impl Lab {
         // The session that is replaced must not count against the limit.
         self.reload(0, |text| text.replace(LAC, &format!("{LAC}\nmax_sessions = 1")))?;
         self.nodes[1].daemon.kill().map_err(Error::unmet)?;
-        fs::remove_dir_all(self.nodes[1].data_folder()).map_err(Error::unmet)?;
+        fs::remove_dir_all(self.nodes[1].data_dir()).map_err(Error::unmet)?;
         self.nodes[1].daemon.start().map_err(Error::unmet)?;
         self.expect_full_frames()?;
 
@@ -96,7 +96,7 @@ impl Lab {
         self.reload(1, |text| text.replace(LAC, &routed))?;
         retry(|| {
             expect_state(
-                &self.ask::<Vec<_>>(1, "pseudowires")?,
+                &self.run_json::<Vec<_>>(1, "pseudowires")?,
                 "w",
                 Some("no control connection"),
             )
@@ -115,13 +115,13 @@ impl Lab {
             expect_that(receiver.receive().as_ref() == Some(&sent), || {
                 format!(
                     "no frame arrives: {:?}",
-                    self.ask::<Vec<EthernetInfo>>(1, "pseudowires")
+                    self.run_json::<Vec<EthernetInfo>>(1, "pseudowires")
                 )
             })
         })
     }
 
-    fn ask<T: serde::de::DeserializeOwned>(&self, end: usize, command: &str) -> Result<T> {
+    fn run_json<T: serde::de::DeserializeOwned>(&self, end: usize, command: &str) -> Result<T> {
         serde_json::from_str(&self.nodes[end].ask(&[command, "--json"])?).map_err(Error::unmet)
     }
 

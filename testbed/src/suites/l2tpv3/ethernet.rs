@@ -13,7 +13,7 @@ use holdfast_lab::namespace::Namespace;
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
 use holdfast_management::api::EthernetInfo;
 
-use super::topology::{Bed, LAC, SECRET, restart};
+use super::topology::{LAC, NamespacePair, SECRET, restart};
 
 const HOSTS: [Mac; 2] = [[2, 0, 0, 0, 0, 1], [2, 0, 0, 0, 0, 2]];
 
@@ -41,14 +41,14 @@ const WIRES: [(&str, [u16; 2], [&str; 2]); 5] = [
 const WORKING: usize = 3;
 
 struct Lab {
-    bed: Bed,
+    bed: NamespacePair,
     lan: Namespace,
     nodes: [NodeUnderTest; 2],
     radius: FreeRadius,
 }
 
 pub fn between_two_nodes(program: &Path) -> Result<()> {
-    let (bed, lan) = (Bed::build(program, false)?, Namespace::create("lan")?);
+    let (bed, lan) = (NamespacePair::build(program, false)?, Namespace::create("lan")?);
     cable(&bed.near, &lan, "trunk", "lan0")?;
     cable(&bed.far, &lan, "trunk", "lan1")?;
     let radius = FreeRadius::start_in(&bed.far, "")?;
@@ -94,7 +94,7 @@ pub fn between_two_nodes(program: &Path) -> Result<()> {
         nodes: [near, far],
         radius,
     };
-    let played = lab.play();
+    let played = lab.run_scenario();
     played.map_err(|error| {
         Error::unmet(format!(
             "{error}\n{}\n{}",
@@ -105,7 +105,7 @@ pub fn between_two_nodes(program: &Path) -> Result<()> {
 }
 
 impl Lab {
-    fn play(&mut self) -> Result<()> {
+    fn run_scenario(&mut self) -> Result<()> {
         self.expect_all_carry()?;
         retry(|| {
             expect_that(self.nodes[0].ask(&["sites"])?.contains(" up "), || {
@@ -134,7 +134,7 @@ impl Lab {
             restart(&mut self.nodes[end])?;
             self.expect_all_carry()?;
         }
-        self.pull_the_trunk()?;
+        self.unplug_trunk()?;
         self.limit_the_rate()?;
         let after = self.sessions()?;
         expect_that(before == after, || {
@@ -145,7 +145,7 @@ impl Lab {
     }
 
     /// V-42: both ends report a trunk that loses its carrier.
-    fn pull_the_trunk(&self) -> Result<()> {
+    fn unplug_trunk(&self) -> Result<()> {
         self.lan.ip("link set lan1 down")?;
         retry(|| {
             expect_state(
@@ -186,7 +186,7 @@ impl Lab {
     fn replace_by_a_new_peer(&mut self) -> Result<()> {
         let before = self.sessions()?;
         self.nodes[0].daemon.kill().map_err(Error::unmet)?;
-        fs::remove_dir_all(self.nodes[0].data_folder()).map_err(Error::unmet)?;
+        fs::remove_dir_all(self.nodes[0].data_dir()).map_err(Error::unmet)?;
         self.nodes[0].daemon.start().map_err(Error::unmet)?;
         self.expect_all_carry()?;
         retry(|| {
@@ -218,7 +218,8 @@ impl Lab {
         })
     }
 
-    /// Each pseudowire carries a full frame with a tag of the customer's in both directions, into its own VLAN (V-44, V-45).
+    /// Each pseudowire carries a full frame with a tag of the customer's in both directions, into its own
+    /// VLAN (V-44, V-45).
     fn expect_all_carry(&self) -> Result<()> {
         for (wire, from) in (0..WORKING).flat_map(|wire| [(wire, 0), (wire, 1)]) {
             let (sender, receiver) = (self.port(from, wire)?, self.port(1 - from, wire)?);

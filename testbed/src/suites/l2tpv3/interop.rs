@@ -12,7 +12,7 @@ use holdfast_lab::error::expect_that;
 use holdfast_lab::node_config::Settings;
 use holdfast_lab::process::ProcessGroup;
 
-use super::topology::{Bed, LAC, SECRET, printed};
+use super::topology::{LAC, NamespacePair, SECRET, printed};
 
 /// The message types of a whole call: SCCRQ, SCCRP, SCCCN, StopCCN, ICRQ, ICRP, ICCN, CDN and ACK.
 const TYPES: [&str; 9] = ["1", "2", "3", "4", "10", "11", "12", "14", "20"];
@@ -29,7 +29,7 @@ const START: &str = "exec 3<\"$1\"; for d in /var/lib /var/log /run; do mount -t
     cat <&3 >/var/lib/softether/vpn_server.config; exec \"$0\" execsvc";
 
 pub fn tshark(program: &Path) -> Result<()> {
-    let bed = Bed::build(program, false)?;
+    let bed = NamespacePair::build(program, false)?;
     let node = bed.start(
         1,
         Settings {
@@ -42,7 +42,12 @@ pub fn tshark(program: &Path) -> Result<()> {
         "--digest md5 --transport ip --cookie 4",
         "--digest sha1 --cookie 8 --sequencing",
     ] {
-        let capture = Capture::start(&bed.far, "eth0", "udp port 1701 or ip proto 115", node.folder())?;
+        let capture = Capture::start(
+            &bed.far,
+            "eth0",
+            "udp port 1701 or ip proto 115",
+            node.directory(),
+        )?;
         run(&mut bed.call(SECRET, &format!("--versions 3 {arguments}")))?;
         retry(|| expect_remarks(&capture, SECRET, ""))?;
         expect_remarks(&capture, "another", "Incorrect Digest")?;
@@ -71,7 +76,7 @@ fn expect_remarks(capture: &Capture, secret: &str, remark: &str) -> Result<()> {
 pub fn softether(program: &Path) -> Result<()> {
     let root = apt::unpacked("softether", &["softether-vpnserver", "softether-common"])?;
     let (bed, file) = (
-        Bed::build(program, false)?,
+        NamespacePair::build(program, false)?,
         tempfile::NamedTempFile::new().map_err(Error::unmet)?,
     );
     fs::write(&file, SOFTETHER.replace('|', "\n")).map_err(Error::unmet)?;

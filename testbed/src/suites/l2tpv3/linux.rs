@@ -1,4 +1,5 @@
-//! Static Ethernet pseudowires with the Linux kernel's `l2tp_eth`, which is the only peer here that checks sequence numbers.
+//! Static Ethernet pseudowires with the Linux kernel's `l2tp_eth`, which is the only peer here that checks
+//! sequence numbers.
 
 use std::path::Path;
 use std::time::Duration;
@@ -7,7 +8,7 @@ use holdfast_host::{Error, Result};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::qemu_machine::Machine;
 
-use crate::suites::cargo::transcribe;
+use crate::suites::cargo::run_captured;
 
 const MODULES: &[&str] = &[
     "net/ipv4/udp_tunnel",
@@ -18,16 +19,16 @@ const MODULES: &[&str] = &[
     "net/l2tp/l2tp_ip",
 ];
 
-const LIMIT: Duration = Duration::from_secs(900);
+const TIMEOUT: Duration = Duration::from_secs(900);
 
 pub fn with_sequence_numbers(program: &Path) -> Result<()> {
     let folder = tempfile::tempdir().map_err(Error::unmet)?;
     let machine = Machine::prepare()?
         .with_program("holdfast", program)
         .with_modules(MODULES);
-    let (_, output) = transcribe(
+    let (_, output) = run_captured(
         &mut machine.script(include_str!("linux.sh"), folder.path())?,
-        LIMIT,
+        TIMEOUT,
     );
     expect_that(output.contains("all pseudowires work"), || output.clone())
 }

@@ -13,7 +13,7 @@ use holdfast_lab::ethernet::{cable, start_qemu};
 use holdfast_lab::namespace::Namespace;
 use holdfast_lab::node_config::Settings;
 
-use super::topology::Bed;
+use super::topology::NamespacePair;
 
 /// Holdfast's keys, and QEMU's options for the same pseudowire.
 type Wire = (&'static str, &'static str);
@@ -39,7 +39,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Each pseudowire ends on a whole port, behind which `lan` has a host.
 pub fn pings_and_tcp(program: &Path, is_ipv6: bool) -> Result<()> {
-    let (bed, lan) = (Bed::build(program, is_ipv6)?, Namespace::create("lan")?);
+    let (bed, lan) = (NamespacePair::build(program, is_ipv6)?, Namespace::create("lan")?);
     let (mut sections, mut peers) = (String::new(), Vec::new());
     for (number, (keys, options)) in [UDP, if is_ipv6 { KEYED } else { IP }].into_iter().enumerate() {
         let port = format!("port{number}");
@@ -102,8 +102,9 @@ fn transfer((from, to): (&Namespace, &Namespace), address: Ipv4Addr) -> Result<(
     })
 }
 
-/// Linux answers ARP for any of its addresses on any interface. It must not on a pseudowire's port, even without the daemon.
-fn expect_host_hidden(bed: &Bed, lan: &Namespace) -> Result<()> {
+/// Linux answers ARP for any of its addresses on any interface. It must not on a pseudowire's port, even
+/// without the daemon.
+fn expect_host_hidden(bed: &NamespacePair, lan: &Namespace) -> Result<()> {
     bed.far.ip("addr add 10.9.0.99/32 dev lo")?;
     bed.far.ip("route add 10.9.0.0/24 dev port0")?;
     let pinged = run(lan.command("ping").args("-c 1 -W 0.5 10.9.0.99".split(' ')));

@@ -16,11 +16,11 @@ use holdfast_protocol::avp::Accm;
 use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::v3::iana::circuit_status;
 
-use super::topology::{Bed, LAC, SECRET, restart};
+use super::topology::{LAC, NamespacePair, SECRET, restart};
 
 /// The name that [`ScriptedLac`] gives the first subscriber of tunnel 1.
 const USER: &str = "[ppp]\nauth = [\"pap\"]\n\n[[user]]\nname = \"257\"\npassword = \"pw\"\n";
-const SILENCE: Duration = Duration::from_millis(100);
+const READ_TIMEOUT: Duration = Duration::from_millis(100);
 
 struct Peer {
     socket: UdpSocket,
@@ -30,11 +30,11 @@ struct Peer {
 }
 
 impl Peer {
-    fn connect(bed: &Bed) -> Result<Self> {
+    fn connect(bed: &NamespacePair) -> Result<Self> {
         let socket = bed.near.enter(|| {
             let socket = UdpSocket::bind("0.0.0.0:0")?;
             socket.connect((bed.ends[1], 1701))?;
-            socket.set_read_timeout(Some(SILENCE)).map(|()| socket)
+            socket.set_read_timeout(Some(READ_TIMEOUT)).map(|()| socket)
         })?;
         let settings = TunnelSettings {
             setup_timeout: Duration::from_secs(600),
@@ -64,7 +64,7 @@ impl Peer {
     fn due(&mut self) -> Vec<Vec<u8>> {
         let now = self.started.elapsed();
         self.lac.line.connection.handle_timeout(now);
-        self.lac.settle(now);
+        self.lac.process_events(now);
         let line = &mut self.lac.line;
         let mut out: Vec<_> = std::iter::from_fn(|| line.connection.poll_transmit(now)).collect();
         for call in line.calls.values_mut() {
@@ -159,7 +159,7 @@ impl Peer {
 }
 
 pub fn across_a_restart(program: &Path) -> Result<()> {
-    let bed = Bed::build(program, false)?;
+    let bed = NamespacePair::build(program, false)?;
     let mut node = bed.start(
         1,
         Settings {

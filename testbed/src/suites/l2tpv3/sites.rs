@@ -10,7 +10,7 @@ use holdfast_lab::error::expect_that;
 use holdfast_lab::node_api;
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
 
-use super::topology::{Bed, LAC, SECRET, printed};
+use super::topology::{LAC, NamespacePair, SECRET, printed};
 
 /// The keys of each site, and what `holdfast tunnels` shows for it.
 const SITES: [(&str, &str); 6] = [
@@ -35,7 +35,7 @@ const SITES: [(&str, &str); 6] = [
 const OPEN: &str = "[protect]\nopen = [\"permit in ip from any to 10.96.0.0/14\"]\n\n";
 
 pub fn between_two_nodes(program: &Path, is_ipv6: bool) -> Result<()> {
-    let bed = Bed::build(program, is_ipv6)?;
+    let bed = NamespacePair::build(program, is_ipv6)?;
     let (mut sites, mut users) = (OPEN.to_owned(), OPEN.to_owned());
     for (number, (keys, _)) in SITES.iter().enumerate() {
         bed.far.ip(&format!("addr add 10.98.{number}.1/32 dev lo"))?;
@@ -74,7 +74,7 @@ pub fn between_two_nodes(program: &Path, is_ipv6: bool) -> Result<()> {
         },
     )?;
     let mut nodes = [near, far];
-    let result = play(&bed, &mut nodes);
+    let result = run_scenario(&bed, &mut nodes);
     result.map_err(|error| {
         Error::unmet(format!(
             "{error}\n{}\n{}",
@@ -84,7 +84,7 @@ pub fn between_two_nodes(program: &Path, is_ipv6: bool) -> Result<()> {
     })
 }
 
-fn play(bed: &Bed, nodes: &mut [NodeUnderTest; 2]) -> Result<()> {
+fn run_scenario(bed: &NamespacePair, nodes: &mut [NodeUnderTest; 2]) -> Result<()> {
     retry(|| ping_all(bed))?;
     let before = sessions(&nodes[1])?;
     expect_tunnels(&nodes[1])?;
@@ -118,7 +118,7 @@ fn play(bed: &Bed, nodes: &mut [NodeUnderTest; 2]) -> Result<()> {
 }
 
 /// The second size needs IP fragments inside the session.
-fn ping_all(bed: &Bed) -> Result<()> {
+fn ping_all(bed: &NamespacePair) -> Result<()> {
     for (number, size) in (0..SITES.len()).flat_map(|number| [(number, 56), (number, 3000)]) {
         ping(bed, 0, number, &format!("-W 2 -M dont -s {size}"))?;
     }
@@ -126,7 +126,7 @@ fn ping_all(bed: &Bed) -> Result<()> {
 }
 
 /// Pings through a site from `near` (0) or `far` (1).
-fn ping(bed: &Bed, from: usize, site: usize, options: &str) -> Result<String> {
+fn ping(bed: &NamespacePair, from: usize, site: usize, options: &str) -> Result<String> {
     let arguments = format!(
         "-c 1 {options} -I 10.{}.{site}.1 10.{}.{site}.1",
         97 + from,
@@ -182,7 +182,7 @@ fn expect_accepted_messages(nodes: &[NodeUnderTest; 2]) -> Result<()> {
 }
 
 pub fn wrong_secret(program: &Path) -> Result<()> {
-    let bed = Bed::build(program, false)?;
+    let bed = NamespacePair::build(program, false)?;
     let node = bed.start(
         1,
         Settings {

@@ -14,7 +14,7 @@ pub const SECRET: &str = "the first secret";
 pub const LAC: &str = "host_name = \"*\"\nversions = [2, 3]\nsecret = \"the first secret\"";
 
 #[derive(Debug)]
-pub struct Bed {
+pub struct NamespacePair {
     pub near: Namespace,
     pub far: Namespace,
     /// The addresses of `near` and `far`.
@@ -22,7 +22,7 @@ pub struct Bed {
     program: PathBuf,
 }
 
-impl Bed {
+impl NamespacePair {
     pub fn build(program: &Path, is_ipv6: bool) -> Result<Self> {
         let (near, far) = (Namespace::create("near")?, Namespace::create("far")?);
         let (network, suffix) = if is_ipv6 {

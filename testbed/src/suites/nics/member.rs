@@ -1,4 +1,4 @@
-//! Controls and inspects one node of the [`Bed`](super::topology::Bed).
+//! Controls and inspects one node of the [`Bed`](super::topology::NicTopology).
 
 use std::net::TcpStream;
 use std::path::Path;
@@ -59,7 +59,7 @@ impl Member {
     }
 
     /// Runs a `holdfast` command with this node's configuration.
-    pub fn order(&self, words: &str) -> Result<String> {
+    pub fn cli(&self, words: &str) -> Result<String> {
         let config = self.node.config_file();
         run(Command::new(&self.node.program)
             .args(words.split(' '))
@@ -83,7 +83,7 @@ impl Member {
     }
 
     /// Waits until the fast path uses the NICs below `access` and `core`, and the keeper holds it.
-    pub fn wait_until_on(&self) -> Result<()> {
+    pub fn wait_for_fast_path(&self) -> Result<()> {
         let nics: &[&str] = match self.wiring {
             Wiring::Veth => &["access", "core"],
             Wiring::Igb => &["bond"],
@@ -128,7 +128,7 @@ impl Member {
     /// The number of tunnel groups that this member owns.
     pub fn groups(&self) -> Result<u64> {
         let status: Value =
-            serde_json::from_str(&self.order("cluster status --json")?).map_err(Error::unmet)?;
+            serde_json::from_str(&self.cli("cluster status --json")?).map_err(Error::unmet)?;
         let mut nodes = status["nodes"].as_array().into_iter().flatten();
         let groups = nodes
             .find(|node| node["id"] == self.id)

@@ -6,23 +6,23 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use holdfast_host::{Error, Result};
-use holdfast_io::netlink::Untracked;
+use holdfast_io::netlink::NotrackTable;
 use holdfast_lab::error::expect_that;
 use holdfast_lab::load_generator::{Command, Simulator};
 
 use super::member::Member;
-use super::topology::{Bed, Wiring};
+use super::topology::{NicTopology, Wiring};
 use crate::suites::keeper::{wait_for, wait_within};
 
 /// Allows three nodes to attach one after another. The leader reserves each turn for 15 seconds longer than
 /// it takes.
-const TURNS_LIMIT: Duration = Duration::from_secs(240);
+const ALL_TURNS_TIMEOUT: Duration = Duration::from_secs(240);
 
-type Step = fn(&mut Stage) -> Result<()>;
+type Step = fn(&mut NicFixture) -> Result<()>;
 
-struct Stage {
+struct NicFixture {
     lac: Simulator,
-    bed: Bed,
+    bed: NicTopology,
 }
 
 /// After the start, no link is reset until a route moves to another NIC.
@@ -30,14 +30,14 @@ pub fn cluster(program: &Path, wiring: Wiring) -> Result<()> {
     let steps: [(&str, Step); 5] = [
         (
             "the first call, kill -9 and flushed neighbours",
-            Stage::killed_after_first_call,
+            NicFixture::killed_after_first_call,
         ),
-        ("the last call ends", Stage::last_call_ends),
-        ("a firewall rule, and a restart with it", Stage::firewall),
-        ("reload", Stage::reload),
-        ("an orderly restart", Stage::restart),
+        ("the last call ends", NicFixture::last_call_ends),
+        ("a firewall rule, and a restart with it", NicFixture::firewall),
+        ("reload", NicFixture::reload),
+        ("an orderly restart", NicFixture::restart),
     ];
-    Stage::play(Bed::build(program, wiring, 3)?, |stage| {
+    NicFixture::run_scenario(NicTopology::build(program, wiring, 3)?, |stage| {
         let at_start = stage.resets()?;
         for (name, step) in steps {
             step(stage).map_err(|error| Error::unmet(format!("{name}: {error}")))?;
@@ -52,7 +52,7 @@ pub fn cluster(program: &Path, wiring: Wiring) -> Result<()> {
 
 /// With a subscriber online, only a reload attaches the program to another NIC. Only `keeper --end` detaches it.
 pub fn standalone(program: &Path) -> Result<()> {
-    Stage::play(Bed::build(program, Wiring::Veth, 1)?, |stage| {
+    NicFixture::run_scenario(NicTopology::build(program, Wiring::Veth, 1)?, |stage| {
         stage.call()?;
         let node = &stage.bed.members[0];
         node.use_spare()?;
@@ -60,7 +60,7 @@ pub fn standalone(program: &Path) -> Result<()> {
             Ok(node.fast_path().text.contains("holdfast reload"))
         })?;
         stage.expect_resets("a route moves while a subscriber is online", 2)?;
-        node.order("reload")?;
+        node.cli("reload")?;
         wait_for("spare to open", || Ok(node.fast_path().interfaces.len() == 3))?;
         stage.expect_pings()?;
         stage.hang_up()?;
@@ -74,11 +74,11 @@ pub fn standalone(program: &Path) -> Result<()> {
     })
 }
 
-impl Stage {
-    fn play(bed: Bed, scenario: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
+impl NicFixture {
+    fn run_scenario(bed: NicTopology, scenario: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
         let mut stage = Self { lac: bed.lac()?, bed };
-        let played = stage.wait_until_on().and_then(|()| scenario(&mut stage));
-        played.map_err(|error| stage.bed.explain(error))
+        let played = stage.wait_for_fast_path().and_then(|()| scenario(&mut stage));
+        played.map_err(|error| stage.bed.with_logs(error))
     }
 
     fn killed_after_first_call(&mut self) -> Result<()> {
@@ -88,20 +88,20 @@ impl Stage {
         first.namespace.ip("neigh flush all")?;
         self.expect_pings()?;
         self.bed.members[0].node.spawn()?;
-        self.wait_until_on()?;
+        self.wait_for_fast_path()?;
         self.expect_pings()
     }
 
     fn last_call_ends(&mut self) -> Result<()> {
         self.hang_up()?;
         self.poll_nics()?;
-        self.wait_until_on()?;
+        self.wait_for_fast_path()?;
         self.call()
     }
 
     fn firewall(&mut self) -> Result<()> {
         let add_rules = |member: &Member| {
-            let made = member.namespace.enter(|| Untracked::make("elsewhere", &[9]))?;
+            let made = member.namespace.enter(|| NotrackTable::make("elsewhere", &[9]))?;
             made.map_err(|source| Error::io("nftables", source))
         };
         let rules = self
@@ -125,7 +125,7 @@ impl Stage {
         self.expect_pings()?;
         drop(rules);
         self.poll_nics()?;
-        self.wait_until_on()
+        self.wait_for_fast_path()
     }
 
     fn reload(&mut self) -> Result<()> {
@@ -135,7 +135,7 @@ impl Stage {
 
     fn restart(&mut self) -> Result<()> {
         self.restart_first()?;
-        self.wait_until_on()?;
+        self.wait_for_fast_path()?;
         self.expect_pings()
     }
 
@@ -158,12 +158,12 @@ impl Stage {
     /// Moves the default routes of `count` members to `spare` at once, and checks that they attach the
     /// program one at a time.
     fn attach_in_turn(&mut self, count: usize) -> Result<()> {
-        self.bed.members[0].order("cluster rebalance")?;
+        self.bed.members[0].cli("cluster rebalance")?;
         let members = &self.bed.members[..count];
         members.iter().try_for_each(Member::use_spare)?;
         self.poll_nics()?;
         let mut stepped_aside = BTreeSet::new();
-        wait_within(TURNS_LIMIT, "all turns", || {
+        wait_within(ALL_TURNS_TIMEOUT, "all turns", || {
             sleep(Duration::from_millis(250));
             let (mut withdrawn, mut done) = (Vec::new(), 0);
             for member in members {
@@ -205,7 +205,7 @@ impl Stage {
             sessions: None,
             by: Default::default(),
         };
-        self.lac.ask(&all).map_err(Error::unmet)?;
+        self.lac.request(&all).map_err(Error::unmet)?;
         let is_empty = |member: &Member| member.fast_path().sessions == 0;
         wait_for("the end of the call", || {
             Ok(self.bed.members.iter().all(is_empty))
@@ -229,11 +229,11 @@ impl Stage {
         self.bed
             .members
             .iter()
-            .try_for_each(|member| member.order("reload").map(drop))
+            .try_for_each(|member| member.cli("reload").map(drop))
     }
 
-    fn wait_until_on(&self) -> Result<()> {
-        self.bed.members.iter().try_for_each(Member::wait_until_on)
+    fn wait_for_fast_path(&self) -> Result<()> {
+        self.bed.members.iter().try_for_each(Member::wait_for_fast_path)
     }
 
     fn resets(&self) -> Result<usize> {

@@ -6,8 +6,8 @@
 //!            spare  10.3.N.2 ---- 10.3.N.1
 //! ```
 //!
-//! The members reach each other through `access`, so a link reset also cuts their connections. No route uses `spare` at first. On igb,
-//! `access` and `core` are VLANs on an LACP bond of two NICs.
+//! The members reach each other through `access`, so a link reset also cuts their connections. No route uses
+//! `spare` at first. On igb, `access` and `core` are VLANs on an LACP bond of two NICs.
 
 use std::net::{Ipv4Addr, UdpSocket};
 use std::path::Path;
@@ -42,20 +42,20 @@ pub enum Wiring {
 
 /// The router and the nodes of the link reset tests.
 #[derive(Debug)]
-pub struct Bed {
+pub struct NicTopology {
     pub members: Vec<Member>,
     router: Namespace,
     _keys: TempDir,
 }
 
-impl Bed {
+impl NicTopology {
     /// Builds the network and starts the nodes. A single node is a standalone node.
     pub fn build(program: &Path, wiring: Wiring, nodes: u8) -> Result<Self> {
         let router = Namespace::create_router("router")?;
         for address in [LAC, HOST] {
             router.ip(&format!("addr add {address}/32 dev lo"))?;
         }
-        let keys = cleanup::temporary_folder("holdfast-keys-").map_err(|source| Error::io("keys", source))?;
+        let keys = cleanup::temporary_dir("holdfast-keys-").map_err(|source| Error::io("keys", source))?;
         let cluster = cluster_sections(program, &keys.path().join("keys"), nodes)?;
         let mut members = Vec::new();
         for id in 1..=nodes {
@@ -113,7 +113,7 @@ impl Bed {
     }
 
     /// Adds the nodes' logs to an error.
-    pub fn explain(&self, error: Error) -> Error {
+    pub fn with_logs(&self, error: Error) -> Error {
         let logs = self
             .members
             .iter()

@@ -28,7 +28,7 @@ const SYSTEMD: &[&str] = &[
 ];
 
 pub fn check(node: &Path) -> Result<()> {
-    let directory = cleanup::temporary_folder("holdfast-package-")
+    let directory = cleanup::temporary_dir("holdfast-package-")
         .map_err(|source| Error::io("temporary directory", source))?;
     let (package, root) = (
         package::build(node, FIRST, directory.path())?,
@@ -66,6 +66,6 @@ fn verify_units(root: &Path) -> Result<()> {
         .args(["verify", "--man=no", "--root"])
         .arg(root)
         .args(UNITS);
-    let (succeeded, output) = crate::suites::cargo::transcribe(&mut verify, super::PATIENCE);
+    let (succeeded, output) = crate::suites::cargo::run_captured(&mut verify, super::GUEST_COMMAND_TIMEOUT);
     expect_that(succeeded && output.is_empty(), || output.clone())
 }

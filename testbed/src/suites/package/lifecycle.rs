@@ -11,9 +11,12 @@ use holdfast_lab::error::expect_that;
 use holdfast_lab::guest::Guest;
 use holdfast_lab::image::Image;
 
-use super::{FIRST, NEXT, PATIENCE, PREVIOUS, install, install_first, is_new, wait_for, with_log};
+use super::{
+    FIRST, GUEST_COMMAND_TIMEOUT, NEXT, PREVIOUS, install, install_first, wait_for, wait_for_new_binary,
+    with_log,
+};
 
-pub fn life(packages: &[PathBuf]) -> Result<()> {
+pub fn install_to_purge(packages: &[PathBuf]) -> Result<()> {
     let image = Image::prepare()?;
     let debian = Debian::prepare(&image)?;
     let lab = Lab::build(&image)?;
@@ -27,7 +30,7 @@ pub fn life(packages: &[PathBuf]) -> Result<()> {
         .map_err(|error| with_log(&host, &error))?;
     upgrade(&host, &client)?;
     let address = host.address;
-    host.power_off(PATIENCE)?;
+    host.power_off(GUEST_COMMAND_TIMEOUT)?;
     drop(host);
     let mut host = lab.boot_system(&debian.system(&disk))?;
     host.take_address(address)?;
@@ -45,7 +48,7 @@ pub fn rollback(packages: &[PathBuf]) -> Result<()> {
     let configuration = set_up(&host)?;
     let guest = lab.boot_guest()?;
     let (client, _) = Client::connect(&guest, &subscriber(&host, &configuration)?)?;
-    let has_restarted = |what| is_new(&host).and_then(|()| stays_online(&host, &client, what));
+    let has_restarted = |what| wait_for_new_binary(&host).and_then(|()| stays_online(&host, &client, what));
     install(&host, FIRST)?;
     has_restarted("the upgrade")?;
 
@@ -116,7 +119,7 @@ fn subscriber(host: &Guest, configuration: &str) -> Result<Dialup> {
 fn upgrade(host: &Guest, client: &Client<'_>) -> Result<()> {
     install(host, NEXT)?;
     // The service restarts automatically, some time after apt has exited.
-    is_new(host)?;
+    wait_for_new_binary(host)?;
     stays_online(host, client, "the upgrade")
 }
 

@@ -11,7 +11,7 @@ use holdfast_lab::error::expect_that;
 use holdfast_lab::guest::Guest;
 use holdfast_lab::image::Image;
 
-use super::{NEXT, install, install_first, is_new, wait_for, with_log};
+use super::{NEXT, install, install_first, wait_for, wait_for_new_binary, with_log};
 
 /// Sets up three members on one host: node 1 as the systemd service, and the others as plain processes.
 /// systemd's stop timeout is 15 s unless the daemon extends it.
@@ -34,13 +34,13 @@ mkdir /etc/systemd/system/holdfast.service.d
 printf '[Service]\nTimeoutStopSec=15\n' >/etc/systemd/system/holdfast.service.d/test.conf
 systemctl daemon-reload
 "#;
-const BEYOND_SYSTEMDS_PATIENCE: Duration = Duration::from_secs(18);
+const LONGER_THAN_STOP_TIMEOUT: Duration = Duration::from_secs(18);
 const WAITS: &str = "systemctl show -P StatusText holdfast | grep 'waits for its turn to stop: .*node 3 '";
 const HAS_SHARE: &str = "holdfast cluster status | awk '$1 == 1 && match($0, / [0-9]+ +[0-9]+ /) \
                          { found = substr($0, RSTART) + 0 > 0 } END { exit !found }'";
 
 /// Upgrades node 1 while node 3 is down.
-pub fn waits(packages: &[PathBuf]) -> Result<()> {
+pub fn restart_waits_for_missing_member(packages: &[PathBuf]) -> Result<()> {
     let image = Image::prepare()?;
     let debian = Debian::prepare(&image)?;
     let lab = Lab::build(&image)?;
@@ -73,14 +73,14 @@ fn upgrade(host: &Guest) -> Result<()> {
     let old = process()?;
     install(host, NEXT)?;
     wait_for(host, "the node to say why it runs on", WAITS)?;
-    sleep(BEYOND_SYSTEMDS_PATIENCE);
+    sleep(LONGER_THAN_STOP_TIMEOUT);
     wait_for(host, "it to say so still", WAITS)?;
     let status = host.check("holdfast cluster status")?;
     expect_that(process()? == old && status.contains("seen by node 1"), || {
         format!("the node does not run on:\n{status}")
     })?;
     start(host, 3)?;
-    is_new(host)?;
+    wait_for_new_binary(host)?;
     wait_for(host, "its share of the tunnels", HAS_SHARE)
 }
 

@@ -12,33 +12,33 @@ use holdfast_lab::load_generator::{Command, HangUp, Simulator};
 use holdfast_protocol::{SessionId, TunnelId};
 use nix::sys::signal::Signal;
 
-use super::fixture::{Stage, server};
+use super::fixture::{RadiusFixture, server};
 use super::mock_server::{Request, Server};
 use super::{Test, mock_server as scripted};
 
 pub(super) const TESTS: &[Test] = &[
     Test {
         name: "freeradius: Start, Interim and Stop with the octets that were sent",
-        run: octets,
+        run: records_match_traffic,
     },
     Test {
         name: "freeradius: S-160, dead for a while and the node restarted meanwhile",
-        run: dead_for_a_while,
+        run: stop_survives_server_outage_and_restart,
     },
     Test {
         name: "a session lasts while the node is down",
-        run: down_for_a_while,
+        run: session_time_includes_downtime,
     },
 ];
 
 /// The shortest interim interval is a minute.
-const LIMIT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const BEFORE_INTERIM: Duration = Duration::from_secs(4);
 /// Size of the IP packet of one simulator ping.
 const PING_OCTETS: u64 = 20 + 8 + 32;
 /// Longer than an election, so that the test detects a session clock that stops during the downtime.
-const DOWN: Duration = Duration::from_secs(6);
-const LOOK: Duration = Duration::from_millis(100);
+const DOWNTIME: Duration = Duration::from_secs(6);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 const USERS: &str = r#"
 bob Cleartext-Password := "secret"
@@ -53,15 +53,15 @@ fn records(radius: &FreeRadius, status: &str) -> Vec<Record> {
     records
 }
 
-fn until_heard(stage: &Stage, radius: &FreeRadius, status: &str) -> Result<Record> {
-    let deadline = Instant::now() + LIMIT;
+fn wait_for_record(stage: &RadiusFixture, radius: &FreeRadius, status: &str) -> Result<Record> {
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(record) = records(radius, status).pop() {
             return Ok(record);
         }
         let in_time = Instant::now() < deadline;
         stage.expect(in_time, || format!("no {status} in\n{}", radius.records()))?;
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -85,13 +85,13 @@ fn ping(simulator: &mut Simulator) -> Result<u64> {
             fast_sessions: 0,
             fast_interval_us: 0,
         };
-        simulator.ask(&command).map(drop).map_err(Error::unmet)
+        simulator.request(&command).map(drop).map_err(Error::unmet)
     };
     set(simulator, 10)?;
-    let some = simulator.wait_until("answers", LIMIT, |report| report.pings_answered >= 100);
+    let some = simulator.wait_until("answers", TIMEOUT, |report| report.pings_answered >= 100);
     some.map_err(Error::unmet)?;
     set(simulator, 0)?;
-    let all = simulator.wait_until("all answers", LIMIT, |report| {
+    let all = simulator.wait_until("all answers", TIMEOUT, |report| {
         report.pings_answered == report.pings_sent
     });
     all.map_err(Error::unmet)?;
@@ -104,15 +104,15 @@ fn hang_up(simulator: &mut Simulator) -> Result<()> {
         sessions: None,
         by: HangUp::Terminate,
     };
-    simulator.ask(&command).map_err(Error::unmet)?;
-    let gone = simulator.wait_until("the end of the session", LIMIT, |report| {
+    simulator.request(&command).map_err(Error::unmet)?;
+    let gone = simulator.wait_until("the end of the session", TIMEOUT, |report| {
         report.sessions_open == 0
     });
     gone.map(drop).map_err(Error::unmet)
 }
 
 /// Checks that the record counts exactly `pings` pings in each direction.
-fn expect_traffic(stage: &Stage, record: &Record, pings: u64) -> Result<()> {
+fn expect_traffic(stage: &RadiusFixture, record: &Record, pings: u64) -> Result<()> {
     for way in ["Input", "Output"] {
         let (octets, packets) = (
             octets_of(record, way)?,
@@ -127,13 +127,13 @@ fn expect_traffic(stage: &Stage, record: &Record, pings: u64) -> Result<()> {
 
 /// Returns the time from the start of a session to its first Interim-Update.
 fn first_interim(name: &str) -> Duration {
-    let session = interim::Session {
+    let session = interim::ScheduleParams {
         name,
         opened_ms: 0,
         interval_s: interim::INTERVAL_MIN_S,
         families: 1,
     };
-    let mut schedule = interim::Interims::default();
+    let mut schedule = interim::InterimScheduler::default();
     schedule.put(
         0,
         (
@@ -145,11 +145,11 @@ fn first_interim(name: &str) -> Duration {
     Duration::from_millis(schedule.poll_timeout().expect("it has one"))
 }
 
-fn octets(program: &Path) -> Result<()> {
+fn records_match_traffic(program: &Path) -> Result<()> {
     let radius = FreeRadius::start(USERS)?;
-    let mut stage = Stage::open(program, &server(radius.auth_port, radius.acct_port, SECRET, ""))?;
+    let mut stage = RadiusFixture::open(program, &server(radius.auth_port, radius.acct_port, SECRET, ""))?;
     let (mut bob, _) = stage.expect_up("bob")?;
-    let start = until_heard(&stage, &radius, "Start")?;
+    let start = wait_for_record(&stage, &radius, "Start")?;
     let began = Instant::now();
     let pings = ping(&mut bob)?;
     // Restart just before the Interim-Update is due. It must still report all traffic.
@@ -158,10 +158,10 @@ fn octets(program: &Path) -> Result<()> {
     stage.expect(records(&radius, "Interim-Update").is_empty(), || radius.records())?;
     stage.node.daemon.terminate().map_err(Error::unmet)?;
     stage.node.daemon.start().map_err(Error::unmet)?;
-    let interim = until_heard(&stage, &radius, "Interim-Update")?;
+    let interim = wait_for_record(&stage, &radius, "Interim-Update")?;
     expect_traffic(&stage, &interim, pings)?;
     hang_up(&mut bob)?;
-    let stop = until_heard(&stage, &radius, "Stop")?;
+    let stop = wait_for_record(&stage, &radius, "Stop")?;
     expect_traffic(&stage, &stop, pings)?;
     let expected = [
         ("User-Name", "bob"),
@@ -194,7 +194,7 @@ fn octets(program: &Path) -> Result<()> {
 
 /// Checks that Acct-Session-Time equals the time from Start to Stop, although the daemon was down for most of
 /// it.
-fn down_for_a_while(program: &Path) -> Result<()> {
+fn session_time_includes_downtime(program: &Path) -> Result<()> {
     let radius = Server::start(Box::new(|request: &Request| {
         let asked = Packet::parse(&request.octets).expect("it was verified").code();
         let answer = if asked == Code::ACCESS_REQUEST {
@@ -204,10 +204,10 @@ fn down_for_a_while(program: &Path) -> Result<()> {
         };
         vec![request.reply(answer, |_| {})]
     }))?;
-    let mut stage = Stage::open(program, &server(radius.port, radius.port, scripted::SECRET, ""))?;
+    let mut stage = RadiusFixture::open(program, &server(radius.port, radius.port, scripted::SECRET, ""))?;
     let (mut ada, _) = stage.expect_up("ada")?;
     stage.node.daemon.kill().map_err(Error::unmet)?;
-    std::thread::sleep(DOWN);
+    std::thread::sleep(DOWNTIME);
     stage.node.daemon.start().map_err(Error::unmet)?;
     hang_up(&mut ada)?;
     let begun = Instant::now();
@@ -220,18 +220,18 @@ fn down_for_a_while(program: &Path) -> Result<()> {
         heard.map(u64::from)
     };
     while said(2, attribute::ACCT_SESSION_TIME).is_none() {
-        stage.expect(begun.elapsed() < LIMIT, || "no Stop".to_owned())?;
-        std::thread::sleep(LOOK);
+        stage.expect(begun.elapsed() < TIMEOUT, || "no Stop".to_owned())?;
+        std::thread::sleep(POLL_INTERVAL);
     }
     let [began, ended] = [1, 2].map(|status| said(status, attribute::EVENT_TIMESTAMP).unwrap_or_default());
     let lasted = said(2, attribute::ACCT_SESSION_TIME).unwrap_or_default();
     stage.expect(
-        lasted >= DOWN.as_secs() && lasted.abs_diff(ended - began) <= 1,
+        lasted >= DOWNTIME.as_secs() && lasted.abs_diff(ended - began) <= 1,
         || format!("it lasted {lasted} s, from {began} to {ended}"),
     )
 }
 
-fn dead_for_a_while(program: &Path) -> Result<()> {
+fn stop_survives_server_outage_and_restart(program: &Path) -> Result<()> {
     let radius = FreeRadius::start(USERS)?;
     let sections = server(
         radius.auth_port,
@@ -239,9 +239,9 @@ fn dead_for_a_while(program: &Path) -> Result<()> {
         SECRET,
         "timeout = \"200ms\"\n",
     );
-    let mut stage = Stage::open(program, &sections)?;
+    let mut stage = RadiusFixture::open(program, &sections)?;
     let (mut bob, _) = stage.expect_up("bob")?;
-    until_heard(&stage, &radius, "Start")?;
+    wait_for_record(&stage, &radius, "Start")?;
     radius.signal(Signal::SIGSTOP)?;
     let pings = ping(&mut bob)?;
     hang_up(&mut bob)?;
@@ -249,7 +249,7 @@ fn dead_for_a_while(program: &Path) -> Result<()> {
     stage.node.daemon.start().map_err(Error::unmet)?;
     stage.expect(records(&radius, "Stop").is_empty(), || radius.records())?;
     radius.signal(Signal::SIGCONT)?;
-    let stop = until_heard(&stage, &radius, "Stop")?;
+    let stop = wait_for_record(&stage, &radius, "Stop")?;
     expect_traffic(&stage, &stop, pings)?;
     let is_same = |pair: &[Record]| pair[0].get("Acct-Input-Octets") == pair[1].get("Acct-Input-Octets");
     stage.expect(records(&radius, "Stop").windows(2).all(is_same), || {

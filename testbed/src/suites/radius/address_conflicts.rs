@@ -16,12 +16,12 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::Test;
-use super::fixture::{Stage, server};
+use super::fixture::{RadiusFixture, server};
 use super::mock_server::{Request, SECRET, Server};
 
 pub(super) const TESTS: &[Test] = &[Test {
     name: "nobody notices a neighbour's record",
-    run: neighbours,
+    run: conflicts_are_isolated,
 }];
 
 /// Number of subscribers that are online before the others dial.
@@ -30,9 +30,9 @@ const FIRST: u32 = 8;
 const FORGOTTEN: usize = 4;
 /// Total number of subscribers. It exceeds the size of the /27 pool.
 const ALL: u32 = 40;
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-fn neighbours(program: &Path) -> Result<()> {
+fn conflicts_are_isolated(program: &Path) -> Result<()> {
     (1..=3).try_for_each(|seed| dial_at_once(program, seed))
 }
 
@@ -40,8 +40,8 @@ fn dial_at_once(program: &Path, seed: u64) -> Result<()> {
     let script = move |request: &Request| {
         let number: u32 = request.user.parse().unwrap_or_default();
         vec![request.reply(Code::ACCESS_ACCEPT, |builder| {
-            if is_careless(number) {
-                write_careless(
+            if has_bad_record(number) {
+                write_bad_record(
                     builder,
                     &mut StdRng::seed_from_u64(seed << 32 | u64::from(number)),
                 );
@@ -49,10 +49,11 @@ fn dial_at_once(program: &Path, seed: u64) -> Result<()> {
         })]
     };
     let radius = Server::start(Box::new(script))?;
-    let stage = Stage::open_for_faults(program, "100.64.0.0/27", &server(radius.port, 0, SECRET, ""))?;
+    let stage =
+        RadiusFixture::open_for_faults(program, "100.64.0.0/27", &server(radius.port, 0, SECRET, ""))?;
     let mut simulator = stage.subscribers(ALL, "%", "secret", Authentication::Pap)?;
     simulator.dial(FIRST, None).map_err(Error::unmet)?;
-    let up = simulator.wait_until("the first ones", PATIENCE, |report| {
+    let up = simulator.wait_until("the first ones", TIMEOUT, |report| {
         report.sessions_open == u64::from(FIRST)
     });
     up.map_err(Error::unmet)?;
@@ -65,16 +66,16 @@ fn dial_at_once(program: &Path, seed: u64) -> Result<()> {
         node_api::inject(&stage.node.socket(), Fault::ForgetAddress(address)).map_err(Error::unmet)?;
     }
     simulator.dial(ALL - FIRST, None).map_err(Error::unmet)?;
-    let settled = simulator.wait_until("the end of all set-ups", PATIENCE, |report| {
+    let settled = simulator.wait_until("the end of all set-ups", TIMEOUT, |report| {
         report.sessions_asked >= u64::from(ALL) && report.sessions_pending == 0
     });
     settled.map_err(Error::unmet)?;
-    judge(&stage, &simulator.sessions().map_err(Error::unmet)?)
+    check_sessions(&stage, &simulator.sessions().map_err(Error::unmet)?)
 }
 
 /// Checks that there is at most one extra LCP negotiation per session that the table rejected, that
 /// subscribers with valid records are unaffected, and that the tunnel did not restart.
-fn judge(stage: &Stage, sessions: &[Session]) -> Result<()> {
+fn check_sessions(stage: &RadiusFixture, sessions: &[Session]) -> Result<()> {
     let refused = stage.counter("sessions_refused_total")?;
     stage.expect(refused > 0, || "the table had nothing to refuse".into())?;
     let open = |session: &&Session| session.state == SessionState::Open;
@@ -89,7 +90,9 @@ fn judge(stage: &Stage, sessions: &[Session]) -> Result<()> {
         let reason = session.reason.as_deref().unwrap_or_default();
         reason.to_lowercase().contains("no address available")
     };
-    let mut sound = sessions.iter().filter(|session| !is_careless(session.subscriber));
+    let mut sound = sessions
+        .iter()
+        .filter(|session| !has_bad_record(session.subscriber));
     let harmed = sound.find(|session| !open(session) && !came_late(session));
     stage.expect(harmed.is_none(), || {
         format!("a sound record, and yet: {harmed:?}")
@@ -100,11 +103,11 @@ fn judge(stage: &Stage, sessions: &[Session]) -> Result<()> {
     })
 }
 
-fn is_careless(number: u32) -> bool {
+fn has_bad_record(number: u32) -> bool {
     number >= FIRST && number.is_multiple_of(3)
 }
 
-fn write_careless(builder: &mut Builder, dice: &mut StdRng) {
+fn write_bad_record(builder: &mut Builder, dice: &mut StdRng) {
     const ADDRESS: u8 = 8;
     const LINK: u8 = 97;
     const DELEGATED: u8 = 123;

@@ -1,4 +1,5 @@
-//! Vendors' attributes as Debian's FreeRADIUS encodes them: each is applied, rejected or reported, at a login and in the dry run.
+//! Vendors' attributes as Debian's FreeRADIUS encodes them: each is applied, rejected or reported, at a login
+//! and in the dry run.
 
 use std::path::Path;
 use std::process::Command;
@@ -8,7 +9,7 @@ use holdfast_lab::freeradius::{FreeRadius, SECRET};
 use serde_json::{Value, json};
 
 use super::Test;
-use super::fixture::{Stage, server};
+use super::fixture::{RadiusFixture, server};
 
 pub(super) const TESTS: &[Test] = &[
     Test {
@@ -47,9 +48,9 @@ name = "garden"
 rules = ["permit both ip from any to 192.0.2.80"]
 "#;
 
-fn open(program: &Path) -> Result<(FreeRadius, Stage)> {
+fn open(program: &Path) -> Result<(FreeRadius, RadiusFixture)> {
     let radius = FreeRadius::start(USERS)?;
-    let stage = Stage::open(
+    let stage = RadiusFixture::open(
         program,
         &(server(radius.auth_port, radius.acct_port, SECRET, "") + SECTIONS),
     )?;

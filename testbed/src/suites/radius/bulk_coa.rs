@@ -15,10 +15,10 @@ use holdfast_lab::{freeradius, node_api, radclient};
 use holdfast_management::api::SessionInfo;
 
 use super::Test;
-use super::fixture::{Stage, dial, server};
+use super::fixture::{RadiusFixture, dial, server};
 use super::mock_server::{Request, SECRET, Server};
-use crate::bench::Used;
-use crate::suites::cargo::transcribe;
+use crate::bench::CpuTime;
+use crate::suites::cargo::run_captured;
 
 pub(super) const TESTS: &[Test] = &[Test {
     name: "new rates for 2,000 subscribers",
@@ -33,20 +33,20 @@ pub(super) const LONG_TESTS: &[Test] = &[Test {
 
 const TUNNELS: u32 = 100;
 /// A node handles up to 256 requests concurrently.
-const ORDERS_AT_ONCE: &str = "200";
+const CONCURRENT_REQUESTS: &str = "200";
 /// Maximum age of a request's Event-Timestamp that a node accepts.
-const BELIEVED: Duration = Duration::from_secs(300);
+const TIMESTAMP_WINDOW: Duration = Duration::from_secs(300);
 /// Timeout for all sessions to come up.
-const LIMIT: Duration = Duration::from_secs(300);
+const SETUP_TIMEOUT: Duration = Duration::from_secs(300);
 /// Upstream rate limit in bit/s.
 const RATE_UP: u64 = 64_000;
 /// `RATE_UP` allows 134 pings of 60 bytes per second, and a burst of 1,000 bytes.
 const PINGS_A_SECOND: u64 = 134;
 const PINGS_AT_ONCE: u64 = 18;
-/// Interval of the test pings. A rate-limited subscriber sends them for at least `PROBED`.
+/// Interval of the test pings. A rate-limited subscriber sends them for at least `PING_DURATION`.
 const PING_INTERVAL_US: u64 = 1_000;
-const PINGS_LIMIT: Duration = Duration::from_secs(60);
-const PROBED: Duration = Duration::from_secs(3);
+const PINGS_TIMEOUT: Duration = Duration::from_secs(60);
+const PING_DURATION: Duration = Duration::from_secs(3);
 /// Maximum number of new subscribers that dial, one at a time, during the change.
 const NEWCOMERS: u32 = 10_000;
 
@@ -59,32 +59,32 @@ fn new_rates(program: &Path, subscribers: u32) -> Result<()> {
         "[coa]\nlisten = [\"{target}\"]\n[[coa_client]]\naddress = \"127.0.0.1\"\nsecret = \"{SECRET}\"\n"
     );
     let sections = server(radius.port, 0, SECRET, "") + &coa;
-    let stage = Stage::open_with_pool(program, "100.64.0.0/10", &sections)?;
-    let mut lines = everybody(&stage, subscribers)?;
+    let stage = RadiusFixture::open_with_pool(program, "100.64.0.0/10", &sections)?;
+    let mut lines = connect_subscribers(&stage, subscribers)?;
     let (mut neighbour, _) = stage.expect_up("neighbour")?;
     ping(&mut neighbour)?;
-    order(&stage, target, subscribers)?;
-    judge_rates(&stage)?;
-    judge_traffic(&stage, &mut lines, &mut neighbour)
+    send_coa_requests(&stage, target, subscribers)?;
+    check_rates(&stage)?;
+    check_traffic(&stage, &mut lines, &mut neighbour)
 }
 
 /// Has `radclient` send one CoA-Request per subscriber from a file, and checks that all are acknowledged.
-fn order(stage: &Stage, target: SocketAddr, subscribers: u32) -> Result<()> {
-    let file = stage.node.folder().join("orders");
-    let orders = orders(&sessions(stage)?)?.join("\n\n");
+fn send_coa_requests(stage: &RadiusFixture, target: SocketAddr, subscribers: u32) -> Result<()> {
+    let file = stage.node.directory().join("orders");
+    let orders = build_coa_requests(&sessions(stage)?)?.join("\n\n");
     fs::write(&file, orders).map_err(|error| Error::io("orders", error))?;
     let mut radclient = freeradius::radclient(None)?;
-    radclient.args(["-s", "-t", "3", "-r", "4", "-p", ORDERS_AT_ONCE, "-f"]);
+    radclient.args(["-s", "-t", "3", "-r", "4", "-p", CONCURRENT_REQUESTS, "-f"]);
     radclient.arg(&file).args([&target.to_string(), "coa", SECRET]);
     let pid = stage.node.daemon.pid().unwrap_or_default();
-    let (used, begun) = (Used::now(pid)?, Instant::now());
+    let (used, begun) = (CpuTime::now(pid)?, Instant::now());
     let (said, called) = std::thread::scope(|scope| {
-        let ordering = scope.spawn(|| transcribe(&mut radclient, BELIEVED));
+        let ordering = scope.spawn(|| run_captured(&mut radclient, TIMESTAMP_WINDOW));
         let called = call_meanwhile(stage, &ordering);
         (ordering.join().expect("it does not panic"), called)
     });
     let ((_, said), called, took) = (said, called?, begun.elapsed().as_secs_f64());
-    let used = Used::now(pid)?.since(used);
+    let used = CpuTime::now(pid)?.since(used);
     println!(
         "    {subscribers} orders in {took:.1} s, {:.0} a second; {:.1} s of processor time of the node; {called} calls came up meanwhile",
         f64::from(subscribers) / took,
@@ -100,7 +100,7 @@ fn order(stage: &Stage, target: SocketAddr, subscribers: u32) -> Result<()> {
 }
 
 /// Checks that each targeted session has its new rate limits, and that other sessions have none.
-fn judge_rates(stage: &Stage) -> Result<()> {
+fn check_rates(stage: &RadiusFixture) -> Result<()> {
     let has_its_own = |session: &SessionInfo| {
         let rates = (session.rate_up_bits_per_second, session.rate_down_bits_per_second);
         rates == rate_down(&session.user).map_or((0, 0), |down| (RATE_UP, down))
@@ -112,20 +112,20 @@ fn judge_rates(stage: &Stage) -> Result<()> {
 
 /// Checks that no session was lost, that the new rate limit is enforced, and that an unrelated subscriber is
 /// not limited.
-fn judge_traffic(stage: &Stage, lines: &mut Simulator, neighbour: &mut Simulator) -> Result<()> {
+fn check_traffic(stage: &RadiusFixture, lines: &mut Simulator, neighbour: &mut Simulator) -> Result<()> {
     let begun = Instant::now();
     ping(lines)?;
-    std::thread::sleep(PROBED);
+    std::thread::sleep(PING_DURATION);
     // The allowance grows with the time, so a slow machine cannot exceed it.
     let allowed = || PINGS_AT_ONCE + PINGS_A_SECOND * (begun.elapsed().as_secs() + 1);
-    let all = lines.wait_until("more pings than the rate limit allows", PINGS_LIMIT, |report| {
+    let all = lines.wait_until("more pings than the rate limit allows", PINGS_TIMEOUT, |report| {
         report.pings_sent > allowed() && report.pings_answered > 0
     });
     let (all, most) = (all.map_err(Error::unmet)?, allowed());
     stage.expect(all.pings_answered <= most, || {
         format!("the rate limit allows at most {most} answers: {all:?}")
     })?;
-    let other = neighbour.wait_until("more answers without a rate limit", PINGS_LIMIT, |report| {
+    let other = neighbour.wait_until("more answers without a rate limit", PINGS_TIMEOUT, |report| {
         report.pings_answered > allowed()
     });
     let other = other.map_err(Error::unmet)?;
@@ -141,7 +141,7 @@ fn judge_traffic(stage: &Stage, lines: &mut Simulator, neighbour: &mut Simulator
 }
 
 /// Connects the subscribers `line0`, `line1` and so on.
-fn everybody(stage: &Stage, subscribers: u32) -> Result<Simulator> {
+fn connect_subscribers(stage: &RadiusFixture, subscribers: u32) -> Result<Simulator> {
     let plan = Plan {
         target: stage.node.daemon.address(),
         lacs: 10,
@@ -153,14 +153,14 @@ fn everybody(stage: &Stage, subscribers: u32) -> Result<Simulator> {
     };
     let mut lines = Simulator::start_thread(&plan).map_err(Error::unmet)?;
     lines.dial(subscribers, Some(1_000)).map_err(Error::unmet)?;
-    let up = lines.wait_until("everybody is up", LIMIT, |report| {
+    let up = lines.wait_until("everybody is up", SETUP_TIMEOUT, |report| {
         report.sessions_open == u64::from(subscribers)
     });
     up.map_err(Error::unmet)?;
     Ok(lines)
 }
 
-fn sessions(stage: &Stage) -> Result<Vec<SessionInfo>> {
+fn sessions(stage: &RadiusFixture) -> Result<Vec<SessionInfo>> {
     node_api::sessions(&stage.node.socket()).map_err(Error::unmet)
 }
 
@@ -172,7 +172,7 @@ fn rate_down(user: &str) -> Option<u64> {
 
 /// Builds a request for each `lineN` session. They identify the session alternately by User-Name and
 /// Acct-Session-Id, as ISP tools do.
-fn orders(sessions: &[SessionInfo]) -> Result<Vec<String>> {
+fn build_coa_requests(sessions: &[SessionInfo]) -> Result<Vec<String>> {
     let of_session = |(at, session): (usize, &SessionInfo)| {
         let rate = rate_down(&session.user)?;
         let who = match at % 2 {
@@ -180,7 +180,7 @@ fn orders(sessions: &[SessionInfo]) -> Result<Vec<String>> {
             _ => format!("Acct-Session-Id={}", session.acct_session_id),
         };
         let rates = format!("WISPr-Bandwidth-Max-Up={RATE_UP},WISPr-Bandwidth-Max-Down={rate}");
-        Some(radclient::dated(&format!("{who},{rates}")))
+        Some(radclient::with_timestamp(&format!("{who},{rates}")))
     };
     sessions.iter().enumerate().filter_map(of_session).collect()
 }
@@ -193,11 +193,11 @@ fn ping(simulator: &mut Simulator) -> Result<()> {
         fast_sessions: 1,
         fast_interval_us: PING_INTERVAL_US,
     };
-    simulator.ask(&command).map(drop).map_err(Error::unmet)
+    simulator.request(&command).map(drop).map_err(Error::unmet)
 }
 
 /// Places new calls one at a time until `radclient` has finished. Returns their number.
-fn call_meanwhile<T>(stage: &Stage, ordering: &ScopedJoinHandle<'_, T>) -> Result<u32> {
+fn call_meanwhile<T>(stage: &RadiusFixture, ordering: &ScopedJoinHandle<'_, T>) -> Result<u32> {
     let mut newcomers = stage.subscribers(NEWCOMERS, "new%", "secret", Authentication::Pap)?;
     let mut calls = 0;
     while calls < NEWCOMERS && !ordering.is_finished() {

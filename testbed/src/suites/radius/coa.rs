@@ -11,28 +11,28 @@ use holdfast_lab::load_generator::Authentication;
 use holdfast_lab::radclient;
 
 use super::Test;
-use super::fixture::{Stage, server};
+use super::fixture::{RadiusFixture, server};
 
 pub(super) const TESTS: &[Test] = &[
     Test {
         name: "radclient: change, refusals, disconnect",
-        run: orders,
+        run: radclient_requests,
     },
     Test {
         name: "freeradius: originate-coa",
-        run: originated,
+        run: freeradius_originate_coa,
     },
 ];
 
 /// The `pre-proxy` setting that Holdfast's log recommends for FreeRADIUS's `originate-coa` site.
-const STAMPED: &str = "update proxy-request { Event-Timestamp := \"%l\" }";
+const ADD_EVENT_TIMESTAMP: &str = "update proxy-request { Event-Timestamp := \"%l\" }";
 
 const USERS: &str = "ada Cleartext-Password := \"secret\"\n    Class = 0x676f6c64\n";
 
 /// Timeout for the Stop record to arrive.
-const LIMIT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-fn orders(program: &Path) -> Result<()> {
+fn radclient_requests(program: &Path) -> Result<()> {
     let radius = FreeRadius::start(USERS)?;
     let port = unused_port().map_err(|error| holdfast_host::Error::io("port", error))?;
     let target = SocketAddr::from(([127, 0, 0, 1], port));
@@ -40,7 +40,7 @@ fn orders(program: &Path) -> Result<()> {
         "[coa]\nlisten = [\"127.0.0.1:{port}\"]\n[[coa_client]]\naddress = \"127.0.0.1\"\nsecret = \"{SECRET}\"\n"
     );
     let sections = server(radius.auth_port, radius.acct_port, SECRET, "") + &coa;
-    let stage = Stage::open(program, &sections)?;
+    let stage = RadiusFixture::open(program, &sections)?;
     let (_ada, _) = stage.expect_up("ada")?;
     let change = "Session-Timeout=3600,WISPr-Bandwidth-Max-Down=2000000,Class=0x73696c766572";
     for (kind, attributes, secret, expected) in [
@@ -71,13 +71,13 @@ fn orders(program: &Path) -> Result<()> {
             "Acct-Terminate-Cause = Admin-Reset",
         ),
     ] {
-        let said = radclient::order(None, target, kind, attributes, secret)?;
+        let said = radclient::send_request(None, target, kind, attributes, secret)?;
         stage.expect(said.contains(expected), || {
             format!("{kind} {attributes}: no \"{expected}\" in\n{said}")
         })?;
     }
     let begun = Instant::now();
-    while !radius.records().contains("Acct-Status-Type = Stop") && begun.elapsed() < LIMIT {
+    while !radius.records().contains("Acct-Status-Type = Stop") && begun.elapsed() < TIMEOUT {
         std::thread::sleep(Duration::from_millis(100));
     }
     let records = radius.records();
@@ -93,16 +93,16 @@ fn orders(program: &Path) -> Result<()> {
 
 /// Checks that the log names the setting that `originate-coa` lacks, and that requests succeed with that
 /// setting.
-fn originated(program: &Path) -> Result<()> {
-    for lines in ["", STAMPED] {
+fn freeradius_originate_coa(program: &Path) -> Result<()> {
+    for lines in ["", ADD_EVENT_TIMESTAMP] {
         let port = unused_port().map_err(|error| holdfast_host::Error::io("port", error))?;
         let lines = lines.replace("{ ", "{\n").replace(" }", "\n}");
-        let radius = FreeRadius::start_with_orders(USERS, port, &lines)?;
+        let radius = FreeRadius::start_with_disconnect(USERS, port, &lines)?;
         let coa = format!(
             "[coa]\nlisten = [\"127.0.0.1:{port}\"]\n[[coa_client]]\naddress = \"127.0.0.1\"\nsecret = \"{SECRET}\"\n"
         );
         let sections = server(radius.auth_port, radius.acct_port, SECRET, "") + &coa;
-        let stage = Stage::open(program, &sections)?;
+        let stage = RadiusFixture::open(program, &sections)?;
         // The request may already have arrived, so the session need not be up any more.
         let (_ada, session) = stage.dial("ada", "secret", Authentication::Pap)?;
         stage.expect(session.setup_ms.is_some(), || {
@@ -115,7 +115,7 @@ fn originated(program: &Path) -> Result<()> {
         };
         let begun = Instant::now();
         while stage.counter(counter)? == 0 {
-            stage.expect(begun.elapsed() < LIMIT, || {
+            stage.expect(begun.elapsed() < TIMEOUT, || {
                 format!("{counter} stays 0 with {lines:?}:\n{}", radius.log())
             })?;
             std::thread::sleep(Duration::from_millis(100));

@@ -12,12 +12,12 @@ use holdfast_lab::node_config::{NodeUnderTest, Settings};
 use holdfast_management::api::StatusReport;
 
 /// How long a call may take to come up or to fail.
-const LIMIT: Duration = Duration::from_secs(60);
+const SETUP_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for a log line, which may be written after the subscriber has received the result.
-const LOG_LIMIT: Duration = Duration::from_secs(30);
+const LOG_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A running node, with methods to dial it and to inspect it.
-pub(super) struct Stage {
+pub(super) struct RadiusFixture {
     pub(super) node: NodeUnderTest,
 }
 
@@ -28,7 +28,7 @@ pub(super) fn server(auth_port: u16, acct_port: u16, secret: &str, more: &str) -
     )
 }
 
-impl Stage {
+impl RadiusFixture {
     /// Starts a node with these further sections.
     pub(super) fn open(program: &Path, sections: &str) -> Result<Self> {
         Self::start(program, "100.64.0.0/24", sections, |_| {})
@@ -128,7 +128,7 @@ impl Stage {
 
     /// Waits for a line in the node's log that contains all `parts`.
     pub(super) fn expect_logged(&self, parts: &[&str]) -> Result<()> {
-        let deadline = Instant::now() + LOG_LIMIT;
+        let deadline = Instant::now() + LOG_TIMEOUT;
         let found = loop {
             let printed = self.node.daemon.printed();
             let printed = printed.map_err(|error| Error::io("log", error))?;
@@ -155,7 +155,7 @@ impl Stage {
 pub(super) fn dial(simulator: &mut Simulator) -> Result<Session> {
     let before = simulator.report().map_err(Error::unmet)?.sessions_asked;
     simulator.dial(1, None).map_err(Error::unmet)?;
-    let settled = simulator.wait_until("the end of the call's set-up", LIMIT, |report| {
+    let settled = simulator.wait_until("the end of the call's set-up", SETUP_TIMEOUT, |report| {
         report.sessions_asked > before && report.sessions_pending == 0
     });
     settled.map_err(Error::unmet)?;

@@ -8,7 +8,7 @@ use holdfast_lab::freeradius::{FreeRadius, SECRET, SERVER_NAME};
 use holdfast_lab::load_generator::{Authentication, SessionState};
 
 use super::Test;
-use super::fixture::{Stage, server};
+use super::fixture::{RadiusFixture, server};
 
 pub(super) const TESTS: &[Test] = &[
     Test {
@@ -65,12 +65,12 @@ nil Auth-Type := Reject
 const GOLD: &str = "[[pool]]\nname = \"gold\"\nprefixes = [\"100.65.0.0/24\"]\n";
 
 /// The `post-auth` setting that Holdfast's log recommends for the FreeRADIUS site.
-const SIGNED: &str = "update reply { Message-Authenticator := 0x00 }";
+const ADD_MESSAGE_AUTHENTICATOR: &str = "update reply { Message-Authenticator := 0x00 }";
 
-fn open(program: &Path, more: &str) -> Result<(FreeRadius, Stage)> {
+fn open(program: &Path, more: &str) -> Result<(FreeRadius, RadiusFixture)> {
     let radius = FreeRadius::start(USERS)?;
     let sections = server(radius.auth_port, radius.acct_port, SECRET, "") + GOLD + more;
-    let stage = Stage::open(program, &sections)?;
+    let stage = RadiusFixture::open(program, &sections)?;
     Ok((radius, stage))
 }
 
@@ -178,7 +178,7 @@ fn local_users(program: &Path) -> Result<()> {
     let (radius, stage) = open(program, local)?;
     stage.expect_refused("ned", "Authentication failed")?;
     drop(stage);
-    let stage = Stage::open(
+    let stage = RadiusFixture::open(
         program,
         &(server(radius.auth_port, 0, SECRET, "") + GOLD + local + "[aaa]\nlocal = \"first\"\n"),
     )?;
@@ -190,7 +190,7 @@ fn local_users(program: &Path) -> Result<()> {
         + GOLD
         + local
         + "[aaa]\nlocal = \"fallback\"\npatience = \"2s\"\n";
-    let stage = Stage::open(program, &fallback)?;
+    let stage = RadiusFixture::open(program, &fallback)?;
     stage.expect_refused("ned", "Authentication failed")?;
     drop(radius);
     stage.expect_up("ned")?;
@@ -204,13 +204,15 @@ fn as_shipped(program: &Path) -> Result<()> {
     let sections = |radius: &FreeRadius| {
         server(radius.auth_port, radius.acct_port, SECRET, "") + GOLD + "[aaa]\npatience = \"2s\"\n"
     };
-    let stage = Stage::open(program, &sections(&radius))?;
+    let stage = RadiusFixture::open(program, &sections(&radius))?;
     stage.expect_refused("ada", "unavailable")?;
-    stage.expect_logged(&["Message-Authenticator", SIGNED, "post-auth"])?;
+    stage.expect_logged(&["Message-Authenticator", ADD_MESSAGE_AUTHENTICATOR, "post-auth"])?;
     drop((stage, radius));
-    let lines = SIGNED.replace("{ ", "{\n").replace(" }", "\n}");
+    let lines = ADD_MESSAGE_AUTHENTICATOR
+        .replace("{ ", "{\n")
+        .replace(" }", "\n}");
     let radius = FreeRadius::start_as_shipped(USERS, &lines)?;
-    let stage = Stage::open(program, &sections(&radius))?;
+    let stage = RadiusFixture::open(program, &sections(&radius))?;
     stage.expect_up("ada").map(drop)
 }
 
@@ -223,7 +225,7 @@ fn by_tls(program: &Path) -> Result<()> {
              certificate = \"{certificate}\"\nkey = \"{}\"\n{more}\n[aaa]\npatience = \"2s\"\n",
             key.display()
         );
-        Stage::open(program, &(section + GOLD))
+        RadiusFixture::open(program, &(section + GOLD))
     };
     let stage = open(&files.key, "")?;
     stage.expect_refused("ada", "unavailable")?;

@@ -34,7 +34,7 @@ use super::Test;
 
 pub(super) const TESTS: &[Test] = &[Test {
     name: "freeradius: l2tpns and Holdfast behind the same LACs, moved one at a time and back",
-    run: moved,
+    run: migrate_and_roll_back,
 }];
 
 const RADIUS: Ipv4Addr = Ipv4Addr::new(10, 73, 0, 5);
@@ -50,14 +50,14 @@ const LACS: [(&str, Ipv4Addr); 2] = [
     ("south", Ipv4Addr::new(10, 73, 0, 12)),
 ];
 /// Subscribers that connect through each LAC. One more stays idle, to test a refused call.
-const LINES: u32 = 4;
-const LIMIT: Duration = Duration::from_secs(30);
+const SUBSCRIBERS_PER_LAC: u32 = 4;
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns FreeRADIUS's users file. `north-0` has a static address.
 fn users() -> String {
     let names = LACS
         .iter()
-        .flat_map(|(lac, _)| (0..=LINES).map(move |line| format!("{lac}-{line}")));
+        .flat_map(|(lac, _)| (0..=SUBSCRIBERS_PER_LAC).map(move |line| format!("{lac}-{line}")));
     let user = |name: String| match name.as_str() {
         "north-0" => format!("{name} Cleartext-Password := \"secret\"\n    Framed-IP-Address = {FIXED}\n\n"),
         _ => format!("{name} Cleartext-Password := \"secret\"\n\n"),
@@ -74,9 +74,9 @@ fn startup_config() -> String {
     )
 }
 
-fn moved(program: &Path) -> Result<()> {
-    let site = Site::build()?;
-    let radius = FreeRadius::start_beside(&site.access, RADIUS, &users(), OLD)?;
+fn migrate_and_roll_back(program: &Path) -> Result<()> {
+    let site = MigrationTopology::build()?;
+    let radius = FreeRadius::start_with_legacy_client(&site.access, RADIUS, &users(), OLD)?;
     let old = L2tpns::start(&site.old, &startup_config(), &format!("{OLD_POOL}\n"), &[])?;
     let new = Holdfast::import(program, &site, &old)?;
     let blamed = |error: Error| {
@@ -86,7 +86,7 @@ fn moved(program: &Path) -> Result<()> {
             radius.log()
         ))
     };
-    journey(&site, &new)
+    move_lacs(&site, &new)
         .and_then(|()| expect_accounted(&radius))
         .map_err(blamed)
 }
@@ -106,7 +106,7 @@ fn expect_accounted(radius: &FreeRadius) -> Result<()> {
         told
     };
     let is_told = || told_by(OLD) == ["Start", "Stop", "Start"] && told_by(NEW) == ["Start", "Stop"];
-    let deadline = Instant::now() + LIMIT;
+    let deadline = Instant::now() + TIMEOUT;
     while !is_told() && Instant::now() < deadline {
         std::thread::sleep(POLL);
     }
@@ -119,20 +119,20 @@ fn expect_accounted(radius: &FreeRadius) -> Result<()> {
 }
 
 /// Moves the LAC `north` to the new LNS, then `south`, and then `north` back.
-fn journey(site: &Site, new: &Holdfast) -> Result<()> {
+fn move_lacs(site: &MigrationTopology, new: &Holdfast) -> Result<()> {
     let mut north = site.dial(0, OLD, OLD_POOL)?;
     let mut south = site.dial(1, OLD, OLD_POOL)?;
     site.expect_reached(&mut north, &site.old)?;
 
-    site.empty_old(0, &mut north)?;
+    site.drain_l2tpns(0, &mut north)?;
     let mut moved = site.dial(0, NEW, NEW_POOL)?;
     site.expect_reached(&mut moved, &site.new)?;
     expect_undisturbed(&mut south)?;
 
-    site.empty_old(1, &mut south)?;
+    site.drain_l2tpns(1, &mut south)?;
     let mut south = site.dial(1, NEW, NEW_POOL)?;
 
-    new.send_elsewhere("north")?;
+    new.reject_new_calls("north")?;
     expect_refused(&mut moved)?;
     let said = new.command(&["disconnect", "--lac", "north", "--rate", "20/s"])?;
     expect_that(
@@ -149,7 +149,7 @@ fn journey(site: &Site, new: &Holdfast) -> Result<()> {
 fn expect_undisturbed(lac: &mut Simulator) -> Result<()> {
     let report = lac.report().map_err(Error::unmet)?;
     let state = (report.sessions_open, report.sessions_lost, report.tunnels_lost);
-    expect_that(state == (LINES.into(), 0, 0), || {
+    expect_that(state == (SUBSCRIBERS_PER_LAC.into(), 0, 0), || {
         format!("the other LAC is left alone: {report:?}")
     })
 }
@@ -157,8 +157,8 @@ fn expect_undisturbed(lac: &mut Simulator) -> Result<()> {
 /// Places one more call in the LAC's open tunnel, and expects it to be refused.
 fn expect_refused(lac: &mut Simulator) -> Result<()> {
     lac.dial(1, None).map_err(Error::unmet)?;
-    let settled = lac.wait_until("the end of one more call", LIMIT, |report| {
-        report.sessions_asked > u64::from(LINES) && report.sessions_pending == 0
+    let settled = lac.wait_until("the end of one more call", TIMEOUT, |report| {
+        report.sessions_asked > u64::from(SUBSCRIBERS_PER_LAC) && report.sessions_pending == 0
     });
     settled.map_err(Error::unmet)?;
     let sessions = lac.sessions().map_err(Error::unmet)?;
@@ -168,21 +168,21 @@ fn expect_refused(lac: &mut Simulator) -> Result<()> {
 }
 
 fn until_gone(lac: &mut Simulator) -> Result<()> {
-    let gone = lac.wait_until("the end of the LAC's sessions", LIMIT, |report| {
+    let gone = lac.wait_until("the end of the LAC's sessions", TIMEOUT, |report| {
         report.sessions_open == 0
     });
     gone.map(drop).map_err(Error::unmet)
 }
 
 /// The test's network namespaces, which are removed on drop.
-struct Site {
+struct MigrationTopology {
     access: Namespace,
     old: Namespace,
     new: Namespace,
     core: Namespace,
 }
 
-impl Site {
+impl MigrationTopology {
     fn build() -> Result<Self> {
         let create = Namespace::create;
         let site = Self {
@@ -224,7 +224,7 @@ impl Site {
         let plan = Plan {
             target: SocketAddr::from((lns, 1701)),
             source: IpAddr::V4(address),
-            sessions: LINES + 1,
+            sessions: SUBSCRIBERS_PER_LAC + 1,
             user: format!("{name}-%"),
             password: "secret".into(),
             authentication: Authentication::Pap,
@@ -235,9 +235,9 @@ impl Site {
         let mut lac = Simulator::start_thread_on(&plan, vec![socket]).map_err(Error::unmet)?;
         // Start with one call: until the first tunnel is up, l2tpns treats a LAC's second SCCRQ as a
         // retransmission.
-        for (lines, all) in [(1, 1), (LINES - 1, LINES)] {
+        for (lines, all) in [(1, 1), (SUBSCRIBERS_PER_LAC - 1, SUBSCRIBERS_PER_LAC)] {
             lac.dial(lines, None).map_err(Error::unmet)?;
-            let up = lac.wait_until("all lines of the LAC", LIMIT, |report| {
+            let up = lac.wait_until("all lines of the LAC", TIMEOUT, |report| {
                 report.sessions_open == u64::from(all)
             });
             up.map_err(Error::unmet)?;
@@ -245,13 +245,13 @@ impl Site {
         let sessions = lac.sessions().map_err(Error::unmet)?;
         sessions
             .iter()
-            .take(LINES as usize)
+            .take(SUBSCRIBERS_PER_LAC as usize)
             .try_for_each(|session| expect_address(session, name, pool))?;
         Ok(lac)
     }
 
     /// Checks that only `lns` has a route to the static address, and updates the core's routes as BGP would.
-    fn route_as(&self, lns: &Namespace) -> Result<()> {
+    fn update_core_routes(&self, lns: &Namespace) -> Result<()> {
         let is_old = lns.name() == self.old.name();
         let (other, last) = if is_old { (&self.new, 1) } else { (&self.old, 2) };
         let routes = |lns: &Namespace| lns.ip(&format!("route show {FIXED}/32"));
@@ -270,19 +270,19 @@ impl Site {
     /// Checks that a server in the core answers the subscribers' pings, including those from the static
     /// address.
     fn expect_reached(&self, lac: &mut Simulator, lns: &Namespace) -> Result<()> {
-        self.route_as(lns)?;
+        self.update_core_routes(lns)?;
         let ping = |interval_ms| Order::Ping {
             interval_ms,
             host: Some(SERVER),
             fast_sessions: 0,
             fast_interval_us: 0,
         };
-        lac.ask(&ping(100)).map_err(Error::unmet)?;
-        let answered = lac.wait_until("answers from the core", LIMIT, |report| {
-            report.pings_answered >= 3 * u64::from(LINES)
+        lac.request(&ping(100)).map_err(Error::unmet)?;
+        let answered = lac.wait_until("answers from the core", TIMEOUT, |report| {
+            report.pings_answered >= 3 * u64::from(SUBSCRIBERS_PER_LAC)
         });
         answered.map_err(Error::unmet)?;
-        lac.ask(&ping(0)).map_err(Error::unmet)?;
+        lac.request(&ping(0)).map_err(Error::unmet)?;
         let sessions = lac.sessions().map_err(Error::unmet)?;
         let fixed = sessions.iter().find(|session| session.address == Some(FIXED));
         expect_that(fixed.is_some_and(|session| session.pings_answered > 0), || {
@@ -291,16 +291,16 @@ impl Site {
     }
 
     /// Disconnects a LAC's sessions on l2tpns with the script from the manual.
-    fn empty_old(&self, lac: usize, simulator: &mut Simulator) -> Result<()> {
+    fn drain_l2tpns(&self, lac: usize, simulator: &mut Simulator) -> Result<()> {
         let (name, address) = LACS[lac];
-        let script = of_manual("drop session")?.replace("lac=10.10.0.11", &format!("lac={address}"));
+        let script = manual_code_block("drop session")?.replace("lac=10.10.0.11", &format!("lac={address}"));
         run(self.old.command("bash").args(["-c", &script]))?;
         until_gone(simulator).map_err(|error| Error::unmet(format!("{name}: {error}")))
     }
 }
 
 /// Returns the code block of docs/migration.md that contains `text`.
-fn of_manual(text: &str) -> Result<String> {
+fn manual_code_block(text: &str) -> Result<String> {
     let path = toolchain::workspace().join("docs/migration.md");
     let page = fs::read_to_string(&path).map_err(|source| Error::io(&path, source))?;
     let mut fragments = page.split("```").skip(1).step_by(2);
@@ -337,9 +337,9 @@ struct Holdfast {
 impl Holdfast {
     /// Imports the l2tpns configuration, changes the addresses that must differ while both servers run, and
     /// starts Holdfast.
-    fn import(program: &Path, site: &Site, old: &L2tpns) -> Result<Self> {
+    fn import(program: &Path, site: &MigrationTopology, old: &L2tpns) -> Result<Self> {
         let io = |source| Error::io("the new configuration", source);
-        let folder = cleanup::temporary_folder("holdfast-moving-").map_err(io)?;
+        let folder = cleanup::temporary_dir("holdfast-moving-").map_err(io)?;
         let file = folder.path().join("holdfast.toml");
         let mut command = Command::new(program);
         command
@@ -369,10 +369,10 @@ impl Holdfast {
     }
 
     /// Rejects further calls from a LAC, with the LAC profile from the manual.
-    fn send_elsewhere(&self, lac: &str) -> Result<()> {
+    fn reject_new_calls(&self, lac: &str) -> Result<()> {
         let file = self.folder.path().join("holdfast.toml");
         let io = |source| Error::io(&file, source);
-        let profile = of_manual("allowed = false")?.replace("bras-north", lac);
+        let profile = manual_code_block("allowed = false")?.replace("bras-north", lac);
         let text = fs::read_to_string(&file).map_err(io)?;
         fs::write(&file, text.replacen("[[lac]]\n", &(profile + "\n[[lac]]\n"), 1)).map_err(io)?;
         self.command(&["reload"]).map(drop)

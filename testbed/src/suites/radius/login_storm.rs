@@ -12,7 +12,7 @@ use holdfast_host::{Error, Result};
 use holdfast_lab::load_generator::Authentication;
 
 use super::Test;
-use super::fixture::{Stage, server};
+use super::fixture::{RadiusFixture, server};
 use super::mock_server::{Request, SECRET, Server};
 
 pub(super) const TESTS: &[Test] = &[Test {
@@ -23,9 +23,9 @@ pub(super) const TESTS: &[Test] = &[Test {
 const LINES: u32 = 4_000;
 const BETWEEN_ANSWERS: Duration = Duration::from_micros(3_333);
 /// A login timeout so short that most subscribers must redial.
-const PATIENCE: &str = "[aaa]\npatience = \"8s\"\n";
+const LOGIN_TIMEOUT_CONFIG: &str = "[aaa]\npatience = \"8s\"\n";
 /// Not a performance requirement. It only ends the test if a subscriber never connects.
-const LIMIT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// Delay before a rejected CPE redials.
 const REDIAL: Duration = Duration::from_millis(500);
 
@@ -39,8 +39,8 @@ fn after_an_outage(program: &Path) -> Result<()> {
         counted.fetch_add(1, Ordering::Relaxed);
         vec![request.reply(Code::ACCESS_ACCEPT, |_| {}).after(BETWEEN_ANSWERS)]
     }))?;
-    let sections = server(radius.port, 0, SECRET, "") + PATIENCE;
-    let stage = Stage::open_with_pool(program, "100.64.0.0/18", &sections)?;
+    let sections = server(radius.port, 0, SECRET, "") + LOGIN_TIMEOUT_CONFIG;
+    let stage = RadiusFixture::open_with_pool(program, "100.64.0.0/18", &sections)?;
     let mut lines = stage.subscribers(LINES, "line%", "secret", Authentication::Pap)?;
     let begun = Instant::now();
     loop {
@@ -49,7 +49,7 @@ fn after_an_outage(program: &Path) -> Result<()> {
         if up == LINES {
             break;
         }
-        stage.expect(begun.elapsed() < LIMIT, || {
+        stage.expect(begun.elapsed() < TIMEOUT, || {
             format!("{up} of {LINES} lines are up: {report:?}")
         })?;
         let under_way = u32::try_from(report.sessions_pending).unwrap_or(0);

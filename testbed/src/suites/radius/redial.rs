@@ -10,7 +10,7 @@ use holdfast_host::{Error, Result};
 use holdfast_lab::load_generator::{Authentication, Command, HangUp, SessionState};
 
 use super::Test;
-use super::fixture::{Stage, dial, server};
+use super::fixture::{RadiusFixture, dial, server};
 use super::mock_server::{Reply, Request, SECRET, Server};
 
 pub(super) const TESTS: &[Test] = &[Test {
@@ -22,7 +22,7 @@ const START: u32 = 1;
 const STOP: u32 = 2;
 
 /// Starts a server that rejects users with a Start record but no Stop.
-fn counting() -> Result<Server> {
+fn single_session_server() -> Result<Server> {
     let mut online = BTreeSet::new();
     Server::start(Box::new(move |request: &Request| {
         vec![answer(&mut online, request)]
@@ -47,11 +47,11 @@ fn answer(online: &mut BTreeSet<String>, request: &Request) -> Reply {
 }
 
 fn redial(program: &Path) -> Result<()> {
-    let radius = counting()?;
-    let stage = Stage::open(program, &server(radius.port, radius.port, SECRET, ""))?;
+    let radius = single_session_server()?;
+    let stage = RadiusFixture::open(program, &server(radius.port, radius.port, SECRET, ""))?;
     let (mut ada, first) = stage.expect_up("ada")?;
     stage.expect(first.state == SessionState::Open, || format!("{first:?}"))?;
-    ada.ask(&Command::HangUp {
+    ada.request(&Command::HangUp {
         from: 0,
         sessions: None,
         by: HangUp::PowerLoss,

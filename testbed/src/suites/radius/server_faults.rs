@@ -13,7 +13,7 @@ use holdfast_host::{Error, Result};
 use holdfast_lab::load_generator::{Authentication, SessionState};
 
 use super::Test;
-use super::fixture::{self, Stage, server};
+use super::fixture::{self, RadiusFixture, server};
 use super::mock_server::{Reply, Request, SECRET, Server};
 
 pub(super) const TESTS: &[Test] = &[
@@ -27,7 +27,7 @@ pub(super) const TESTS: &[Test] = &[
     },
     Test {
         name: "S-152: a Reject behind the Accept",
-        run: reject_behind_accept,
+        run: reject_after_accept,
     },
     Test {
         name: "S-153: an address in use",
@@ -39,7 +39,7 @@ pub(super) const TESTS: &[Test] = &[
     },
     Test {
         name: "an Accept that makes no sense",
-        run: nonsense,
+        run: invalid_attribute_values,
     },
     Test {
         name: "the first server is dead",
@@ -51,7 +51,7 @@ pub(super) const TESTS: &[Test] = &[
     },
     Test {
         name: "no server answers",
-        run: nobody_answers,
+        run: no_server_answers,
     },
     Test {
         name: "a slow server",
@@ -59,17 +59,17 @@ pub(super) const TESTS: &[Test] = &[
     },
     Test {
         name: "killed between Access-Request and Accept",
-        run: killed_while_asking,
+        run: killed_during_access_request,
     },
 ];
 
 /// Server timers short enough for a test.
-const FAST: &str = "timeout = \"300ms\"\ntries = 2\ndead_time = \"2s\"\n";
-const IMPATIENT: &str = "[aaa]\npatience = \"3s\"\n";
+const SHORT_TIMERS: &str = "timeout = \"300ms\"\ntries = 2\ndead_time = \"2s\"\n";
+const SHORT_LOGIN_TIMEOUT: &str = "[aaa]\npatience = \"3s\"\n";
 const UNAVAILABLE: &str = "Service temporarily unavailable";
 
-fn one(port: u16, more: &str) -> String {
-    server(port, 0, SECRET, FAST) + more
+fn one_server(port: u16, more: &str) -> String {
+    server(port, 0, SECRET, SHORT_TIMERS) + more
 }
 
 fn accept(request: &Request) -> Reply {
@@ -93,7 +93,7 @@ fn forgeries(program: &Path) -> Result<()> {
         _ => Vec::new(),
     });
     let radius = Server::start(script)?;
-    let stage = Stage::open(program, &one(radius.port, IMPATIENT))?;
+    let stage = RadiusFixture::open(program, &one_server(radius.port, SHORT_LOGIN_TIMEOUT))?;
     stage.expect_refused("secret", UNAVAILABLE)?;
     stage.expect(stage.counter("radius_dropped_total")? > 0, || {
         "forgeries are counted".into()
@@ -115,23 +115,23 @@ fn unsigned(program: &Path) -> Result<()> {
         })
     };
     let radius = Server::start(script())?;
-    let stage = Stage::open(program, &one(radius.port, IMPATIENT))?;
+    let stage = RadiusFixture::open(program, &one_server(radius.port, SHORT_LOGIN_TIMEOUT))?;
     stage.expect_refused("plain", UNAVAILABLE)?;
     stage.expect_logged(&["no Message-Authenticator"])?;
     stage.expect_refused("proxied", UNAVAILABLE)?;
     stage.expect_logged(&["Proxy-State"])?;
     drop(stage);
-    let lax = one(radius.port, "require_message_authenticator = \"no\"\n") + IMPATIENT;
-    Stage::open(program, &lax)?.expect_up("plain").map(drop)
+    let lax = one_server(radius.port, "require_message_authenticator = \"no\"\n") + SHORT_LOGIN_TIMEOUT;
+    RadiusFixture::open(program, &lax)?.expect_up("plain").map(drop)
 }
 
-fn reject_behind_accept(program: &Path) -> Result<()> {
+fn reject_after_accept(program: &Path) -> Result<()> {
     let script = Box::new(|request: &Request| {
         let reject = request.reply(Code::ACCESS_REJECT, |_| {});
         vec![accept(request), reject.after(Duration::from_millis(1))]
     });
     let radius = Server::start(script)?;
-    let stage = Stage::open(program, &one(radius.port, IMPATIENT))?;
+    let stage = RadiusFixture::open(program, &one_server(radius.port, SHORT_LOGIN_TIMEOUT))?;
     let (mut simulator, _) = stage.expect_up("bob")?;
     let checked = simulator.check(Duration::from_secs(10)).map_err(Error::unmet)?;
     stage.expect(checked.sessions_silent() == 0, || "the session lives on".into())
@@ -145,7 +145,7 @@ fn address_in_use(program: &Path) -> Result<()> {
         })]
     });
     let radius = Server::start(script)?;
-    let stage = Stage::open(program, &one(radius.port, IMPATIENT))?;
+    let stage = RadiusFixture::open(program, &one_server(radius.port, SHORT_LOGIN_TIMEOUT))?;
     let (mut first, session) = stage.expect_up("bob")?;
     stage.expect(session.address == Some(address), || format!("{session:?}"))?;
     stage.expect_refused("ada", "No address available")?;
@@ -169,8 +169,8 @@ fn truncated(program: &Path) -> Result<()> {
         vec![Reply::with_attributes(request, Code::ACCESS_ACCEPT, attributes)]
     });
     let radius = Server::start(script)?;
-    let lax = one(radius.port, "require_message_authenticator = \"no\"\n") + IMPATIENT;
-    let stage = Stage::open(program, &lax)?;
+    let lax = one_server(radius.port, "require_message_authenticator = \"no\"\n") + SHORT_LOGIN_TIMEOUT;
+    let stage = RadiusFixture::open(program, &lax)?;
     for user in ["zero", "one", "beyond"] {
         stage.expect_refused(user, UNAVAILABLE)?;
     }
@@ -180,7 +180,7 @@ fn truncated(program: &Path) -> Result<()> {
     ])
 }
 
-fn nonsense(program: &Path) -> Result<()> {
+fn invalid_attribute_values(program: &Path) -> Result<()> {
     let script = Box::new(|request: &Request| {
         vec![request.reply(Code::ACCESS_ACCEPT, |builder| {
             match request.user.as_str() {
@@ -193,7 +193,7 @@ fn nonsense(program: &Path) -> Result<()> {
         })]
     });
     let radius = Server::start(script)?;
-    let stage = Stage::open(program, &one(radius.port, IMPATIENT))?;
+    let stage = RadiusFixture::open(program, &one_server(radius.port, SHORT_LOGIN_TIMEOUT))?;
     for (user, attribute) in [
         ("rate", "WISPr-Bandwidth-Max-Down"),
         ("timeout", "Session-Timeout"),
@@ -217,8 +217,8 @@ fn nonsense(program: &Path) -> Result<()> {
 fn first_dead(program: &Path) -> Result<()> {
     let nobody = unused_port().map_err(|error| Error::io("port", error))?;
     let radius = Server::start(Box::new(|request: &Request| vec![accept(request)]))?;
-    let sections = server(nobody, 0, SECRET, FAST) + &server(radius.port, 0, SECRET, FAST);
-    let stage = Stage::open(program, &sections)?;
+    let sections = server(nobody, 0, SECRET, SHORT_TIMERS) + &server(radius.port, 0, SECRET, SHORT_TIMERS);
+    let stage = RadiusFixture::open(program, &sections)?;
     stage.expect_up("bob")?;
     let states: Vec<String> = stage
         .status()?
@@ -234,9 +234,10 @@ fn first_dead(program: &Path) -> Result<()> {
 fn both_dead_then_back(program: &Path) -> Result<()> {
     let port = || unused_port().map_err(|error| Error::io("port", error));
     let (first, second) = (port()?, port()?);
-    let sections =
-        server(first, 0, SECRET, FAST) + &server(second, 0, SECRET, FAST) + "[aaa]\npatience = \"20s\"\n";
-    let stage = Stage::open(program, &sections)?;
+    let sections = server(first, 0, SECRET, SHORT_TIMERS)
+        + &server(second, 0, SECRET, SHORT_TIMERS)
+        + "[aaa]\npatience = \"20s\"\n";
+    let stage = RadiusFixture::open(program, &sections)?;
     let mut simulator = stage.subscribers(1, "bob", "secret", Authentication::Pap)?;
     let back = thread::spawn(move || {
         thread::sleep(Duration::from_secs(3));
@@ -255,9 +256,9 @@ fn both_dead_then_back(program: &Path) -> Result<()> {
 }
 
 /// Checks that a server outage is reported as a temporary failure and not as a rejected login.
-fn nobody_answers(program: &Path) -> Result<()> {
+fn no_server_answers(program: &Path) -> Result<()> {
     let nobody = unused_port().map_err(|error| Error::io("port", error))?;
-    let stage = Stage::open(program, &one(nobody, IMPATIENT))?;
+    let stage = RadiusFixture::open(program, &one_server(nobody, SHORT_LOGIN_TIMEOUT))?;
     stage.expect_refused("bob", UNAVAILABLE)?;
     stage.expect_logged(&["user=bob", "no RADIUS server answered"])?;
     stage.expect(stage.counter("auth_unavailable_total")? == 1, || {
@@ -277,7 +278,7 @@ fn slow(program: &Path) -> Result<()> {
     });
     let radius = Server::start(script)?;
     let sections = server(radius.port, 0, SECRET, "timeout = \"1s\"\ntries = 4\n");
-    let stage = Stage::open(program, &sections)?;
+    let stage = RadiusFixture::open(program, &sections)?;
     stage.expect_up("bob")?;
     let requests = radius.requests();
     let same = requests.iter().all(|request| *request == requests[0]);
@@ -288,7 +289,7 @@ fn slow(program: &Path) -> Result<()> {
 
 /// Kills the node while an Access-Request is pending. The new process must send a new request and accept the
 /// login once.
-fn killed_while_asking(program: &Path) -> Result<()> {
+fn killed_during_access_request(program: &Path) -> Result<()> {
     let answers = Arc::new(AtomicBool::new(false));
     let script = {
         let answers = answers.clone();
@@ -300,7 +301,7 @@ fn killed_while_asking(program: &Path) -> Result<()> {
         })
     };
     let radius = Server::start(script)?;
-    let mut stage = Stage::open(program, &server(radius.port, 0, SECRET, ""))?;
+    let mut stage = RadiusFixture::open(program, &server(radius.port, 0, SECRET, ""))?;
     let mut simulator = stage.subscribers(1, "bob", "secret", Authentication::Pap)?;
     simulator.dial(1, None).map_err(Error::unmet)?;
     while radius.requests().is_empty() {

@@ -10,10 +10,10 @@ use holdfast_lab::image::Image;
 use holdfast_lab::process::POLL;
 use holdfast_lab::server::{Server, Settings};
 
-use super::{connect, explain, ping_host_behind, subscriber};
+use super::{connect, ping_host_behind, subscriber, with_daemon_log};
 
 /// How long a refusal may take.
-const REFUSAL_LIMIT: Duration = Duration::from_secs(15);
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(15);
 const SECRET: &str = "between the two of us";
 
 pub fn pap(image: &Image) -> Result<()> {
@@ -43,11 +43,11 @@ fn authenticated_by(image: &Image, auth: &'static [&'static str], in_log: &str) 
     expect_that(client.count_in_ppp_log(in_log) > 0, || {
         format!("no {in_log} in pppd's log\n{}", client.logs())
     })?;
-    explain(&server, ping_host_behind(&guest))?;
+    with_daemon_log(&server, ping_host_behind(&guest))?;
     wait_until("pppd has answered a probe", || {
         let session = server.sessions().unwrap_or_default().pop().unwrap_or_default();
         let shown = server
-            .ask(&["session", &session.user, "--json"])
+            .run_json(&["session", &session.user, "--json"])
             .unwrap_or_default();
         shown["diagnosis"]["quality"]["recent"]["replies"].as_u64() > Some(0)
     })
@@ -61,7 +61,7 @@ pub fn wrong_password(image: &Image) -> Result<()> {
     dialup.password = "wrong".into();
     let mut client = Client::start(&guest, &dialup)?;
     client.dial()?;
-    explain(
+    with_daemon_log(
         &server,
         wait_for_log(&client, "pppd.log", "CHAP authentication failed"),
     )?;
@@ -84,7 +84,7 @@ pub fn secret_right(image: &Image) -> Result<()> {
     dialup.secret = Some(SECRET.into());
     dialup.challenge = true;
     connect(&guest, &server, &dialup)?;
-    explain(&server, ping_host_behind(&guest))
+    with_daemon_log(&server, ping_host_behind(&guest))
 }
 
 /// The client sends no challenge, so the server must detect the wrong secret.
@@ -103,7 +103,7 @@ pub fn secret_wrong(image: &Image) -> Result<()> {
     let mut client = Client::start(&guest, &dialup)?;
     client.dial()?;
     // xl2tpd writes this when a StopCCN reaches it.
-    explain(
+    with_daemon_log(
         &server,
         wait_for_log(&client, "xl2tpd.log", "Connection closed to"),
     )?;
@@ -140,12 +140,12 @@ fn wait_for_log(client: &Client, file: &str, text: &str) -> Result<()> {
 
 /// Waits for a condition.
 fn wait_until(what: &str, holds: impl Fn() -> bool) -> Result<()> {
-    let deadline = Instant::now() + REFUSAL_LIMIT;
+    let deadline = Instant::now() + REFUSAL_TIMEOUT;
     while !holds() {
         if Instant::now() >= deadline {
             return Err(Error::Timeout {
                 what: what.to_owned(),
-                after: REFUSAL_LIMIT,
+                after: REFUSAL_TIMEOUT,
             });
         }
         std::thread::sleep(POLL);

@@ -12,10 +12,10 @@ use holdfast_lab::server::{PASSWORD, Server, Settings};
 use holdfast_lab::{LNS_ADDRESS, Lab};
 
 use super::traffic::{TRANSFER_BYTES, expect_transfers};
-use super::{connect, explain, ping_host_behind};
+use super::{connect, ping_host_behind, with_daemon_log};
 
 const USER: &str = "gina";
-const HELD: &str = r#"
+const POLICY_CONFIG: &str = r#"
 [[filter]]
 name = "no-mail"
 rules = ["deny both tcp from any to any 25"]
@@ -30,11 +30,12 @@ filters = ["no-mail"]
 /// The LNS's default gateway.
 const ROUTER: &str = "203.0.113.3";
 /// Timeout for the daemon to find and test its NICs.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// The fast path must forward more packets than this. The kernel may merge segments into packets of several times the MTU.
-const LEAST: u64 = TRANSFER_BYTES as u64 / 5_000;
+const NIC_TIMEOUT: Duration = Duration::from_secs(60);
+/// The fast path must forward more packets than this. The kernel may merge segments into packets of several
+/// times the MTU.
+const MIN_FAST_PATH_PACKETS: u64 = TRANSFER_BYTES as u64 / 5_000;
 
-pub fn path(image: &Image) -> Result<()> {
+pub fn forwards_traffic(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let guest = lab.boot_guest()?;
     // The XDP program cannot attach to a bridge, so connect the client's TAP directly to the LNS.
@@ -50,22 +51,22 @@ pub fn path(image: &Image) -> Result<()> {
     let user = format!("\n[[user]]\nname = {USER:?}\npassword = {PASSWORD:?}\npolicy = \"line\"\n");
     let settings = Settings {
         fast_path: true,
-        sections: HELD.to_owned() + &user,
+        sections: POLICY_CONFIG.to_owned() + &user,
         ..Settings::default()
     };
     let server = Server::start(&lab, &settings)?;
     let (client, _) = connect(&guest, &server, &Dialup::new(LNS_ADDRESS, USER, PASSWORD))?;
-    explain(&server, ping_host_behind(&guest))?;
-    wait_for_cards(&server)?;
+    with_daemon_log(&server, ping_host_behind(&guest))?;
+    wait_for_nics(&server)?;
     expect_transfers(&lab, &server, &guest, TRANSFER_BYTES)?;
-    let status = server.ask(&["status", "--json", "--counters"])?;
+    let status = server.run_json(&["status", "--json", "--counters"])?;
     let fast = &status["fast_path"];
     let packets = fast["packets"].as_u64().unwrap_or_default();
-    expect_that(fast["on"] == true && packets > LEAST, || {
+    expect_that(fast["on"] == true && packets > MIN_FAST_PATH_PACKETS, || {
         format!("{fast}\n{}\n{}", status["counters"], server.log())
     })?;
     follow_ipsec_policies(&lab, &server)?;
-    explain(&server, ping_host_behind(&guest))?;
+    with_daemon_log(&server, ping_host_behind(&guest))?;
     client.expect_undisturbed()
 }
 
@@ -78,21 +79,21 @@ fn follow_ipsec_policies(lab: &Lab, server: &Server) -> Result<()> {
         lab.lns
             .ip(&format!("xfrm policy add {policy} dir {direction} action block"))?;
         retry(|| {
-            let fast = server.ask(&["status", "--json"])?["fast_path"].to_string();
+            let fast = server.run_json(&["status", "--json"])?["fast_path"].to_string();
             expect_that(fast.contains("IPsec policies"), || fast.clone())
         })?;
         lab.lns
             .ip(&format!("xfrm policy delete {policy} dir {direction}"))?;
-        wait_for_cards(server)?;
+        wait_for_nics(server)?;
     }
     Ok(())
 }
 
 /// Waits until the daemon has discovered both NICs, which are not configured explicitly.
-fn wait_for_cards(server: &Server) -> Result<()> {
-    let until = Instant::now() + PATIENCE;
+fn wait_for_nics(server: &Server) -> Result<()> {
+    let until = Instant::now() + NIC_TIMEOUT;
     loop {
-        let status = server.ask(&["status", "--json"])?;
+        let status = server.run_json(&["status", "--json"])?;
         let fast = &status["fast_path"];
         if fast["interfaces"]
             .as_array()

@@ -14,18 +14,18 @@ use holdfast_lab::error::expect_that;
 use holdfast_lab::guest::Guest;
 use holdfast_lab::image::Image;
 use holdfast_lab::server::{Server, Settings};
-use holdfast_lab::{BEHIND_ADDRESS, LNS_CORE_ADDRESS, Lab};
+use holdfast_lab::{CORE_HOST_ADDRESS, LNS_CORE_ADDRESS, Lab};
 
-use super::{connect, explain, subscriber};
+use super::{connect, subscriber, with_daemon_log};
 
 /// Port of an arbitrary host service, such as SSH.
 const SERVICE: u16 = 2222;
 /// Port that the configuration opens to subscribers.
 const OPEN: u16 = 8443;
-const DOMAIN: u16 = 53;
+const DNS_PORT: u16 = 53;
 /// The text that each service sends.
-const WORD: &str = "at your service";
-const LIMIT: Duration = Duration::from_secs(30);
+const BANNER: &str = "at your service";
+const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(20);
 
 /// TCP services of the host on which the LNS runs; they end when this is dropped.
@@ -48,7 +48,7 @@ impl Services {
                 while !over.load(Relaxed) {
                     match listener.accept() {
                         // Ignore the error if the client has already closed the connection.
-                        Ok((mut stream, _)) => drop(writeln!(stream, "{WORD}")),
+                        Ok((mut stream, _)) => drop(writeln!(stream, "{BANNER}")),
                         Err(_) => thread::sleep(POLL),
                     }
                 }
@@ -75,41 +75,41 @@ pub fn host_of_the_lns(image: &Image) -> Result<()> {
         ..Settings::default()
     };
     let server = Server::start(&lab, &settings)?;
-    let _services = Services::start(&lab, &[SERVICE, OPEN, DOMAIN])?;
+    let _services = Services::start(&lab, &[SERVICE, OPEN, DNS_PORT])?;
     let guest = lab.boot_guest()?;
     let (client, interface) = connect(&guest, &server, &subscriber(0))?;
     for (address, port, expected) in [
-        (LNS_CORE_ADDRESS, DOMAIN, true),
+        (LNS_CORE_ADDRESS, DNS_PORT, true),
         (LNS_CORE_ADDRESS, OPEN, true),
         (LNS_CORE_ADDRESS, SERVICE, false),
         (interface.peer, SERVICE, false),
-        (interface.peer, DOMAIN, false),
+        (interface.peer, DNS_PORT, false),
     ] {
-        let heard = hears(&guest, address, port)?;
+        let heard = receives_banner(&guest, address, port)?;
         expect_that(heard == expected, || {
             format!("{address} port {port}: reached is {heard}\n{}", server.log())
         })?;
     }
-    explain(
+    with_daemon_log(
         &server,
         guest.check(&format!("ping -c 2 -i 0.2 -W 2 {}", interface.peer)),
     )?;
     let ping = guest.finish(
         guest.start(&format!("ping -c 2 -i 0.2 -W 2 {LNS_CORE_ADDRESS}"))?,
-        LIMIT,
+        TIMEOUT,
     )?;
     expect_that(ping.status != 0, || {
         format!("the host's own address answers: {ping:?}")
     })?;
-    explain(
+    with_daemon_log(
         &server,
         is_reached_from_the_host(&lab, image, &guest, interface.local),
     )?;
-    explain(
+    with_daemon_log(
         &server,
-        guest.check(&format!("ping -c 2 -i 0.2 -W 2 {BEHIND_ADDRESS}")),
+        guest.check(&format!("ping -c 2 -i 0.2 -W 2 {CORE_HOST_ADDRESS}")),
     )?;
-    let status = server.ask(&["status", "--counters", "--json"])?;
+    let status = server.run_json(&["status", "--counters", "--json"])?;
     let counters = status["counters"].as_array().into_iter().flatten();
     let counted = counters
         .filter(|row| row["labels"]["reason"] == "protected")
@@ -119,9 +119,12 @@ pub fn host_of_the_lns(image: &Image) -> Result<()> {
 }
 
 /// Returns whether the guest receives the banner from this address and port.
-fn hears(guest: &Guest, address: Ipv4Addr, port: u16) -> Result<bool> {
+fn receives_banner(guest: &Guest, address: Ipv4Addr, port: u16) -> Result<bool> {
     let script = format!("nc -w 2 {address} {port} </dev/null");
-    Ok(guest.finish(guest.start(&script)?, LIMIT)?.stdout.contains(WORD))
+    Ok(guest
+        .finish(guest.start(&script)?, TIMEOUT)?
+        .stdout
+        .contains(BANNER))
 }
 
 /// Checks that an operator on the LNS host can reach a subscriber's CPE.
@@ -137,14 +140,14 @@ fn is_reached_from_the_host(lab: &Lab, image: &Image, guest: &Guest, subscriber:
         let arguments = format!("{from}-c 2 -i 0.2 -W 2 {subscriber}");
         run(ping.args(arguments.split_whitespace()))?;
     }
-    let page = guest.start(&format!("echo {WORD} | nc -l -p {SERVICE} -w 20"))?;
+    let page = guest.start(&format!("echo {BANNER} | nc -l -p {SERVICE} -w 20"))?;
     let mut heard = Err(std::io::ErrorKind::NotConnected.into());
     // The listener needs a moment.
     for _ in 0..100 {
         let address = SocketAddrV4::new(subscriber, SERVICE);
         heard = lab.lns.enter(|| {
-            let stream = std::net::TcpStream::connect_timeout(&address.into(), LIMIT)?;
-            stream.set_read_timeout(Some(LIMIT))?;
+            let stream = std::net::TcpStream::connect_timeout(&address.into(), TIMEOUT)?;
+            stream.set_read_timeout(Some(TIMEOUT))?;
             std::io::read_to_string(stream)
         })?;
         if heard.is_ok() {
@@ -152,8 +155,8 @@ fn is_reached_from_the_host(lab: &Lab, image: &Image, guest: &Guest, subscriber:
         }
         thread::sleep(POLL * 5);
     }
-    guest.finish(page, LIMIT)?;
-    expect_that(heard.as_ref().is_ok_and(|heard| heard.contains(WORD)), || {
+    guest.finish(page, TIMEOUT)?;
+    expect_that(heard.as_ref().is_ok_and(|heard| heard.contains(BANNER)), || {
         format!("a service of the subscriber's, asked from the LNS: {heard:?}")
     })
 }

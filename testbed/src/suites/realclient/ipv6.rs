@@ -5,23 +5,23 @@ use std::thread;
 use std::time::Duration;
 
 use holdfast_host::{Error, Result};
-use holdfast_lab::dhcp6::{global_address, name_servers, start_dhcp6c};
+use holdfast_lab::dhcp6::{dns_servers, global_address, start_dhcp6c};
 use holdfast_lab::dialup::{Client, Dialup};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::guest::Guest;
 use holdfast_lab::image::Image;
 use holdfast_lab::server::{DELEGATED_POOL, DNS6, IPV6_USER, LINK_POOL, PASSWORD, Server, Settings};
-use holdfast_lab::{BEHIND_ADDRESS6, LNS_ADDRESS, Lab};
+use holdfast_lab::{CORE_HOST_ADDRESS6, LNS_ADDRESS, Lab};
 use holdfast_management::api::types::SessionInfo;
 use ipnet::Ipv6Net;
 
 use super::traffic::ping_from_behind;
-use super::{connect, explain, ping_host_behind};
+use super::{connect, ping_host_behind, with_daemon_log};
 
 /// The pppd option that enables IPv6.
-const ASK: &str = "+ipv6";
+const PPPD_IPV6_OPTION: &str = "+ipv6";
 /// How long the daemon stays dead.
-const DEAD: Duration = Duration::from_secs(4);
+const DOWNTIME: Duration = Duration::from_secs(4);
 
 fn settings() -> Settings {
     Settings {
@@ -32,7 +32,7 @@ fn settings() -> Settings {
 
 fn dialup(user: &str) -> Dialup {
     let mut dialup = Dialup::new(LNS_ADDRESS, user, PASSWORD);
-    dialup.ppp_options.push(ASK.into());
+    dialup.ppp_options.push(PPPD_IPV6_OPTION.into());
     dialup
 }
 
@@ -41,15 +41,15 @@ pub fn advertised(image: &Image) -> Result<()> {
     let server = Server::start(&lab, &settings())?;
     let guest = lab.boot_guest()?;
     let (client, _) = connect(&guest, &server, &dialup("alice"))?;
-    let (interface, lns) = explain(&server, client.wait_ipv6_up())?;
+    let (interface, lns) = with_daemon_log(&server, client.wait_ipv6_up())?;
     expect_that(lns.to_string() == "fe80::1", || {
         format!("the LNS calls itself {lns}")
     })?;
-    let address = explain(&server, learned(&guest, &interface))?;
+    let address = with_daemon_log(&server, slaac_address(&guest, &interface))?;
     let session = only_session(&server)?;
     expect_in(address, session.link_prefix.as_deref(), LINK_POOL)?;
-    explain(&server, ping_host_behind(&guest))?;
-    explain(&server, ping_both_ways(&lab, image, &guest, address))?;
+    with_daemon_log(&server, ping_host_behind(&guest))?;
+    with_daemon_log(&server, ping_both_ways(&lab, image, &guest, address))?;
     // An oversized packet gets ICMPv6 Packet Too Big, from which the sender learns the path MTU.
     let whole = ping_from_behind(
         &lab,
@@ -57,7 +57,7 @@ pub fn advertised(image: &Image) -> Result<()> {
         &format!("-6 -c 3 -i 0.2 -W 2 -s 1400 -M do {address}"),
     );
     expect_that(whole.is_err(), || "1448 octets fitted into a link of 1400".into())?;
-    explain(
+    with_daemon_log(
         &server,
         ping_from_behind(&lab, image, &format!("-6 -c 3 -i 0.2 -W 2 -s 1400 {address}")).map(drop),
     )?;
@@ -69,30 +69,30 @@ pub fn delegated(image: &Image) -> Result<()> {
     let server = Server::start(&lab, &settings())?;
     let guest = lab.boot_guest()?;
     let (client, _) = connect(&guest, &server, &dialup("alice"))?;
-    let (interface, _) = explain(&server, client.wait_ipv6_up())?;
-    explain(&server, learned(&guest, &interface))?;
+    let (interface, _) = with_daemon_log(&server, client.wait_ipv6_up())?;
+    with_daemon_log(&server, slaac_address(&guest, &interface))?;
     start_dhcp6c(&guest)?;
-    let address = explain(&server, on_lan(&guest))?;
+    let address = with_daemon_log(&server, lan_address(&guest))?;
     let session = only_session(&server)?;
     expect_in(address, session.delegated_prefix.as_deref(), DELEGATED_POOL)?;
-    let told = explain(&server, name_servers(&guest))?;
+    let told = with_daemon_log(&server, dns_servers(&guest))?;
     expect_that(told.iter().any(|server| server.to_string() == DNS6), || {
         format!("the client was told of {told:?}")
     })?;
-    explain(&server, ping_both_ways(&lab, image, &guest, address))?;
+    with_daemon_log(&server, ping_both_ways(&lab, image, &guest, address))?;
     client.expect_undisturbed()
 }
 
-pub fn alone(image: &Image) -> Result<()> {
+pub fn ipv6_only(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let server = Server::start(&lab, &settings())?;
     let guest = lab.boot_guest()?;
     // pppd also requests IPv4, which is rejected.
     let mut client = Client::start(&guest, &dialup(IPV6_USER))?;
     client.dial()?;
-    let (interface, _) = explain(&server, client.wait_ipv6_up())?;
-    let address = explain(&server, learned(&guest, &interface))?;
-    explain(&server, ping_both_ways(&lab, image, &guest, address))?;
+    let (interface, _) = with_daemon_log(&server, client.wait_ipv6_up())?;
+    let address = with_daemon_log(&server, slaac_address(&guest, &interface))?;
+    with_daemon_log(&server, ping_both_ways(&lab, image, &guest, address))?;
     let session = only_session(&server)?;
     expect_that(session.address.is_none(), || format!("{session:?}"))?;
     expect_in(address, session.link_prefix.as_deref(), LINK_POOL)?;
@@ -102,12 +102,12 @@ pub fn alone(image: &Image) -> Result<()> {
     })
 }
 
-pub fn not_there(image: &Image) -> Result<()> {
+pub fn not_configured(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let server = Server::start(&lab, &Settings::default())?;
     let guest = lab.boot_guest()?;
     let (client, _) = connect(&guest, &server, &dialup("alice"))?;
-    explain(&server, ping_host_behind(&guest))?;
+    with_daemon_log(&server, ping_host_behind(&guest))?;
     let rejects = client.count_in_ppp_log("rcvd [LCP ProtRej");
     expect_that(rejects > 0, || {
         format!("IPV6CP was not rejected\n{}", client.logs())
@@ -124,22 +124,22 @@ pub fn kill(image: &Image) -> Result<()> {
     let mut server = Server::start(&lab, &settings())?;
     let guest = lab.boot_guest()?;
     let (client, _) = connect(&guest, &server, &dialup("alice"))?;
-    let (interface, _) = explain(&server, client.wait_ipv6_up())?;
-    let address = explain(&server, learned(&guest, &interface))?;
+    let (interface, _) = with_daemon_log(&server, client.wait_ipv6_up())?;
+    let address = with_daemon_log(&server, slaac_address(&guest, &interface))?;
     start_dhcp6c(&guest)?;
-    let lan = explain(&server, on_lan(&guest))?;
+    let lan = with_daemon_log(&server, lan_address(&guest))?;
     let requests = client.configure_requests();
     server.kill();
-    thread::sleep(DEAD);
+    thread::sleep(DOWNTIME);
     server.resume()?;
-    explain(&server, ping_both_ways(&lab, image, &guest, address))?;
-    explain(&server, ping_both_ways(&lab, image, &guest, lan))?;
+    with_daemon_log(&server, ping_both_ways(&lab, image, &guest, address))?;
+    with_daemon_log(&server, ping_both_ways(&lab, image, &guest, lan))?;
     guest.check(&format!(
         "kill -9 $(cat /run/dhcp6c.pid)\n\
          ip -6 addr del {lan}/64 dev eth0 2>/dev/null; true"
     ))?;
     start_dhcp6c(&guest)?;
-    let again = explain(&server, on_lan(&guest))?;
+    let again = with_daemon_log(&server, lan_address(&guest))?;
     expect_that(again == lan, || format!("{lan} before, {again} now"))?;
     expect_that(client.configure_requests() == requests, || {
         format!("the link was negotiated anew\n{}", client.logs())
@@ -168,19 +168,19 @@ fn expect_in(address: Ipv6Addr, prefix: Option<&str>, pool: &str) -> Result<()> 
 }
 
 /// Returns the address that the guest derived from a Router Advertisement.
-pub(super) fn learned(guest: &Guest, interface: &str) -> Result<Ipv6Addr> {
+pub(super) fn slaac_address(guest: &Guest, interface: &str) -> Result<Ipv6Addr> {
     global_address(guest, interface)
 }
 
 /// Returns the LAN address that dhcp6c derived from the delegated prefix.
-fn on_lan(guest: &Guest) -> Result<Ipv6Addr> {
+fn lan_address(guest: &Guest) -> Result<Ipv6Addr> {
     global_address(guest, "eth0")
 }
 
 /// Pings the core host from the guest, and the guest from the core host.
 pub(super) fn ping_both_ways(lab: &Lab, image: &Image, guest: &Guest, address: Ipv6Addr) -> Result<()> {
     guest.check(&format!(
-        "ping -6 -c 3 -i 0.2 -W 2 -I {address} {BEHIND_ADDRESS6}"
+        "ping -6 -c 3 -i 0.2 -W 2 -I {address} {CORE_HOST_ADDRESS6}"
     ))?;
     ping_from_behind(lab, image, &format!("-6 -c 3 -i 0.2 -W 2 {address}")).map(drop)
 }

@@ -1,6 +1,6 @@
 //! MPPE with pppd and the kernel's `ppp_mppe`.
 
-use holdfast_host::command::{own_program, run};
+use holdfast_host::command::{current_executable, run};
 use holdfast_host::{Error, Result};
 use holdfast_lab::capture::{Capture, retry};
 use holdfast_lab::dialup::{Client, Dialup};
@@ -11,9 +11,9 @@ use holdfast_lab::image::Image;
 use holdfast_lab::server::{PASSWORD, Server, Settings};
 use holdfast_lab::{LNS_ADDRESS, Lab};
 
-use super::ipv6::{learned, ping_both_ways};
+use super::ipv6::{ping_both_ways, slaac_address};
 use super::traffic::{TRANSFER_BYTES, expect_transfers, ping_from_behind};
-use super::{connect, explain, ping_host_behind};
+use super::{connect, ping_host_behind, with_daemon_log};
 
 /// pppd logs this once CCP is open.
 const ENABLED: &str = "MPPE 128-bit stateless compression enabled";
@@ -42,12 +42,12 @@ pub fn required(image: &Image) -> Result<()> {
     // This client also offers 40-bit keys.
     let (client, interface) = connect(&guest, &server, &dialup("alice", &["require-mppe", "+ipv6"]))?;
     expect_encrypted(&server, &client, true)?;
-    let address = explain(&server, learned(&guest, &interface.name))?;
-    explain(&server, ping_both_ways(&lab, image, &guest, address))?;
+    let address = with_daemon_log(&server, slaac_address(&guest, &interface.name))?;
+    with_daemon_log(&server, ping_both_ways(&lab, image, &guest, address))?;
     expect_transfers(&lab, &server, &guest, TRANSFER_BYTES)?;
     // MPPE takes 4 of the 1400 bytes.
     for arguments in ["-M do -s 1368", "-M dont -s 4000"] {
-        explain(
+        with_daemon_log(
             &server,
             ping_from_behind(
                 &lab,
@@ -60,12 +60,12 @@ pub fn required(image: &Image) -> Result<()> {
         server.kill();
         server.resume()?;
     }
-    explain(&server, ping_host_behind(&guest))?;
-    explain(&server, client.expect_undisturbed())?;
+    with_daemon_log(&server, ping_host_behind(&guest))?;
+    with_daemon_log(&server, client.expect_undisturbed())?;
 
-    let mut call = lab.lns.command(own_program().with_file_name("holdfast"));
+    let mut call = lab.lns.command(current_executable().with_file_name("holdfast"));
     call.args(["call", &LNS_ADDRESS.to_string(), "--user", "bob"]);
-    explain(&server, run(call.env("HOLDFAST_CALL_PASSWORD", PASSWORD)))?;
+    with_daemon_log(&server, run(call.env("HOLDFAST_CALL_PASSWORD", PASSWORD)))?;
     retry(|| expect_only_control_frames(&capture))
 }
 
@@ -105,7 +105,7 @@ pub fn negotiated(image: &Image) -> Result<()> {
     for (user, options, is_encrypted) in accepted {
         let (client, _) = connect(&guest, &server, &dialup(user, options))?;
         expect_encrypted(&server, &client, is_encrypted)?;
-        explain(&server, ping_host_behind(&guest))?;
+        with_daemon_log(&server, ping_host_behind(&guest))?;
         client.hang_up()?;
         stop_client(&guest)?;
     }
@@ -128,12 +128,12 @@ fn expect_refusal(server: &Server, guest: &Guest, dialup: &Dialup, why: &str) ->
     let mut client = Client::start(guest, dialup)?;
     client.dial()?;
     let told = retry(|| {
-        let story = server.ask(&["why", &dialup.user, "--json"])?.to_string();
+        let story = server.run_json(&["why", &dialup.user, "--json"])?.to_string();
         expect_that(story.contains(why), || {
             format!("{why:?} is not in {story}\n{}", client.logs())
         })
     });
-    explain(server, told)?;
+    with_daemon_log(server, told)?;
     expect_that(client.count_in_ppp_log("local  IP address") == 0, || {
         format!("the interface came up\n{}", client.logs())
     })?;

@@ -1,7 +1,7 @@
 //! Outgoing calls, with xl2tpd as the peer that requests one and tshark as an independent decoder.
 
 use holdfast_host::Result;
-use holdfast_host::command::{own_program, run};
+use holdfast_host::command::{current_executable, run};
 use holdfast_lab::capture::{Capture, retry};
 use holdfast_lab::dialup::{Client, Dialup};
 use holdfast_lab::error::expect_that;
@@ -10,7 +10,7 @@ use holdfast_lab::image::Image;
 use holdfast_lab::server::{Server, Settings};
 use holdfast_lab::{LNS_ADDRESS, Lab};
 
-use super::{explain, ping_host_behind};
+use super::{ping_host_behind, with_daemon_log};
 
 const NUMBER: &str = "0800123";
 const PASSWORD: &str = "only-for-this-number";
@@ -32,14 +32,14 @@ pub fn from_xl2tpd(image: &Image) -> Result<()> {
     let guest = lab.boot_guest()?;
     let mut client = Client::start(&guest, &Dialup::new(LNS_ADDRESS, "zoe", PASSWORD))?;
     client.call(NUMBER)?;
-    explain(&server, client.wait_up())?;
-    explain(&server, ping_host_behind(&guest))?;
+    with_daemon_log(&server, client.wait_up())?;
+    with_daemon_log(&server, ping_host_behind(&guest))?;
     server.kill();
     server.resume()?;
-    explain(&server, ping_host_behind(&guest))?;
-    explain(&server, client.expect_undisturbed())?;
+    with_daemon_log(&server, ping_host_behind(&guest))?;
+    with_daemon_log(&server, client.expect_undisturbed())?;
 
-    let mut ours = lab.lns.command(own_program().with_file_name("holdfast"));
+    let mut ours = lab.lns.command(current_executable().with_file_name("holdfast"));
     ours.args([
         "call",
         &LNS_ADDRESS.to_string(),
@@ -48,7 +48,7 @@ pub fn from_xl2tpd(image: &Image) -> Result<()> {
         "--outgoing",
         NUMBER,
     ]);
-    explain(&server, run(ours.env("HOLDFAST_CALL_PASSWORD", PASSWORD)))?;
+    with_daemon_log(&server, run(ours.env("HOLDFAST_CALL_PASSWORD", PASSWORD)))?;
     retry(|| expect_two_calls(&capture))
 }
 

@@ -12,25 +12,25 @@ use holdfast_lab::server::{Server, Settings};
 use holdfast_lab::{LNS_ADDRESS, Lab};
 
 use super::traffic::ping_from_behind;
-use super::{connect, explain, ping_host_behind};
+use super::{connect, ping_host_behind, with_daemon_log};
 
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 77);
 const PASSWORD: &str = "known to RADIUS alone";
 
 pub fn pap(image: &Image) -> Result<()> {
-    judged(image, &["pap"], "<auth pap>")
+    authenticated_by_radius(image, &["pap"], "<auth pap>")
 }
 
 pub fn chap(image: &Image) -> Result<()> {
-    judged(image, &["chap-md5"], "<auth chap MD5>")
+    authenticated_by_radius(image, &["chap-md5"], "<auth chap MD5>")
 }
 
 pub fn ms_chap_v2(image: &Image) -> Result<()> {
-    judged(image, &["ms-chap-v2"], "<auth chap MS-v2>")
+    authenticated_by_radius(image, &["ms-chap-v2"], "<auth chap MS-v2>")
 }
 
 /// Dials with the right and with a wrong password. The server allows only one method, which pppd must log.
-fn judged(image: &Image, auth: &'static [&'static str], in_log: &str) -> Result<()> {
+fn authenticated_by_radius(image: &Image, auth: &'static [&'static str], in_log: &str) -> Result<()> {
     let lab = Lab::build(image)?;
     let users = format!("zoe Cleartext-Password := \"{PASSWORD}\"\n    Framed-IP-Address = {ADDRESS}\n");
     let radius = FreeRadius::start_in(&lab.lns, &users)?;
@@ -54,11 +54,11 @@ fn judged(image: &Image, auth: &'static [&'static str], in_log: &str) -> Result<
     expect_that(interface.local == ADDRESS, || {
         format!("the address of the Accept: {interface:?}")
     })?;
-    explain(&server, ping_host_behind(&guest))?;
+    with_daemon_log(&server, ping_host_behind(&guest))?;
     let stranger = lab.boot_guest()?;
     let mut client = Client::start(&stranger, &Dialup::new(LNS_ADDRESS, "zoe", "guessed"))?;
     client.dial()?;
-    explain(&server, super::authentication::wait_for_refusal(&client, auth[0]))
+    with_daemon_log(&server, super::authentication::wait_for_refusal(&client, auth[0]))
 }
 
 /// A host behind the subscriber, within the Access-Accept's Framed-Route.
@@ -66,10 +66,10 @@ const HOST: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 70);
 const PRODUCT: &str = "    Framed-Route = \"192.0.2.64/28 0.0.0.0 1\",\n    WISPr-Bandwidth-Max-Up = 2000000,\n\
                            \x20   WISPr-Bandwidth-Max-Down = 8000000,\n    Session-Timeout = 12\n";
 /// Timeout for the end of the session, and for its Stop record.
-const END_LIMIT: Duration = Duration::from_secs(60);
+const END_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Checks the Framed-Route, rate limits and Session-Timeout of an Access-Accept.
-pub fn product(image: &Image) -> Result<()> {
+pub fn route_rates_and_timeout(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let users = format!("zoe Cleartext-Password := \"{PASSWORD}\"\n{PRODUCT}");
     let radius = FreeRadius::start_in(&lab.lns, &users)?;
@@ -84,7 +84,7 @@ pub fn product(image: &Image) -> Result<()> {
     let guest = lab.boot_guest()?;
     let (client, _) = connect(&guest, &server, &Dialup::new(LNS_ADDRESS, "zoe", PASSWORD))?;
     guest.check(&format!("ip addr add {HOST}/32 dev lo"))?;
-    explain(
+    with_daemon_log(
         &server,
         ping_from_behind(&lab, image, &format!("-c 3 -i 0.2 -W 2 {HOST}")).map(drop),
     )?;
@@ -96,9 +96,9 @@ pub fn product(image: &Image) -> Result<()> {
     expect_that(rates == [(2_000_000, 8_000_000)], || format!("{sessions:?}"))?;
     // These pings exceed the burst size, so some are queued, but all should arrive.
     let flood = format!("-c 40 -i 0.002 -s 1000 -W 5 {HOST}");
-    explain(&server, ping_from_behind(&lab, image, &flood).map(drop))?;
-    explain(&server, client.wait_down(END_LIMIT))?;
-    let deadline = Instant::now() + END_LIMIT;
+    with_daemon_log(&server, ping_from_behind(&lab, image, &flood).map(drop))?;
+    with_daemon_log(&server, client.wait_down(END_TIMEOUT))?;
+    let deadline = Instant::now() + END_TIMEOUT;
     loop {
         let records = radius.accounting();
         let stop = records.iter().find(|record| record["Acct-Status-Type"] == "Stop");

@@ -10,33 +10,33 @@ use holdfast_lab::process::POLL;
 use holdfast_lab::server::{FIXED_ADDRESS, FIXED_USER, PASSWORD, Server, Settings};
 use holdfast_lab::{LNS_ADDRESS, Lab};
 
-use super::{connect, explain, ping_host_behind, subscriber};
+use super::{connect, ping_host_behind, subscriber, with_daemon_log};
 
-const RELEASE_LIMIT: Duration = Duration::from_secs(30);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub fn hang_up(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let server = Server::start(&lab, &Settings::default())?;
     let guest = lab.boot_guest()?;
     let (mut client, _) = connect(&guest, &server, &subscriber(0))?;
-    explain(&server, ping_host_behind(&guest))?;
-    explain(&server, client.hang_up())?;
+    with_daemon_log(&server, ping_host_behind(&guest))?;
+    with_daemon_log(&server, client.hang_up())?;
     expect_sessions(&server, 0)?;
     client.dial()?;
-    explain(&server, client.wait_up())?;
-    explain(&server, ping_host_behind(&guest))?;
+    with_daemon_log(&server, client.wait_up())?;
+    with_daemon_log(&server, ping_host_behind(&guest))?;
     expect_sessions(&server, 1)
 }
 
 /// Checks that the stale tunnel and session do not block a redial. The daemon removes them when it detects
 /// that they are dead.
-pub fn vanish(image: &Image) -> Result<()> {
-    vanish_and_redial(image, &subscriber(0)).map(drop)
+pub fn power_loss(image: &Image) -> Result<()> {
+    redial_after_power_loss(image, &subscriber(0)).map(drop)
 }
 
 /// Checks that a user with a static address gets it again: the new session replaces the stale one.
-pub fn vanish_with_fixed_address(image: &Image) -> Result<()> {
-    let interface = vanish_and_redial(image, &Dialup::new(LNS_ADDRESS, FIXED_USER, PASSWORD))?;
+pub fn power_loss_with_static_address(image: &Image) -> Result<()> {
+    let interface = redial_after_power_loss(image, &Dialup::new(LNS_ADDRESS, FIXED_USER, PASSWORD))?;
     expect_that(interface.local == FIXED_ADDRESS, || {
         format!("{FIXED_ADDRESS} expected: {interface:?}")
     })
@@ -44,7 +44,7 @@ pub fn vanish_with_fixed_address(image: &Image) -> Result<()> {
 
 /// Cuts the client's power, and redials at once with the same address, port and user. A second guest, booted
 /// in advance, does the redial, because booting is slow.
-fn vanish_and_redial(image: &Image, dialup: &Dialup) -> Result<Interface> {
+fn redial_after_power_loss(image: &Image, dialup: &Dialup) -> Result<Interface> {
     let lab = Lab::build(image)?;
     // Without keepalives, the stale session is still there when the client dials, however slow the machine is.
     let server = Server::start(
@@ -57,15 +57,15 @@ fn vanish_and_redial(image: &Image, dialup: &Dialup) -> Result<Interface> {
     let mut vanishing = lab.boot_guest()?;
     let mut guest = lab.boot_guest()?;
     connect(&vanishing, &server, dialup)?;
-    explain(&server, ping_host_behind(&vanishing))?;
+    with_daemon_log(&server, ping_host_behind(&vanishing))?;
 
     vanishing.cut_power();
     guest.take_address(vanishing.address)?;
     let mut client = Client::start(&guest, dialup)?;
     expect_sessions(&server, 1)?;
     client.dial()?;
-    let interface = explain(&server, client.wait_up())?;
-    explain(&server, ping_host_behind(&guest))?;
+    let interface = with_daemon_log(&server, client.wait_up())?;
+    with_daemon_log(&server, ping_host_behind(&guest))?;
     client.expect_undisturbed()?;
     let with_it = server
         .sessions()?
@@ -79,7 +79,7 @@ fn vanish_and_redial(image: &Image, dialup: &Dialup) -> Result<Interface> {
 
 /// Waits until the daemon has `count` sessions.
 fn expect_sessions(server: &Server, count: usize) -> Result<()> {
-    let deadline = Instant::now() + RELEASE_LIMIT;
+    let deadline = Instant::now() + RELEASE_TIMEOUT;
     loop {
         let sessions = server.sessions()?;
         if sessions.len() == count {

@@ -8,15 +8,15 @@ use holdfast_lab::dialup::{Client, Interface};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::image::Image;
 use holdfast_lab::server::{Server, Settings};
-use holdfast_lab::{BEHIND_ADDRESS, Lab};
+use holdfast_lab::{CORE_HOST_ADDRESS, Lab};
 use holdfast_management::api::types::SessionInfo;
 
-use super::{connect, explain, ping_host_behind, subscriber};
+use super::{connect, ping_host_behind, subscriber, with_daemon_log};
 
 /// How long the daemon stays dead: longer than xl2tpd's and pppd's first retransmissions.
-const DEAD: Duration = Duration::from_secs(4);
+const DOWNTIME: Duration = Duration::from_secs(4);
 /// Long enough after the restart for a renegotiation to show.
-const WATCHED: Duration = Duration::from_secs(5);
+const OBSERVATION_TIME: Duration = Duration::from_secs(5);
 /// Long enough for one checkpoint of the counters. Traffic after the last checkpoint may be lost in a kill.
 const CHECKPOINT: Duration = Duration::from_secs(11);
 
@@ -52,25 +52,28 @@ fn survives(image: &Image, ping: &str, stop: impl Fn(&mut Server) -> Result<()>)
     let mut dialup = subscriber(0);
     dialup.ppp_options = vec!["lcp-echo-interval 1".into(), "lcp-echo-failure 20".into()];
     let (client, interface) = connect(&guest, &server, &dialup)?;
-    explain(&server, ping_host_behind(&guest))?;
-    let before = Seen::now(&client, &interface)?;
+    with_daemon_log(&server, ping_host_behind(&guest))?;
+    let before = ClientSnapshot::now(&client, &interface)?;
 
-    guest.start(&format!("{ping} -w 60 {BEHIND_ADDRESS} >/dev/null"))?;
+    guest.start(&format!("{ping} -w 60 {CORE_HOST_ADDRESS} >/dev/null"))?;
     thread::sleep(CHECKPOINT);
     let old = only_session(&server)?;
     stop(&mut server)?;
-    thread::sleep(DEAD);
+    thread::sleep(DOWNTIME);
     server.resume()?;
-    explain(&server, ping_host_behind(&guest))?;
+    with_daemon_log(&server, ping_host_behind(&guest))?;
     let resumed = only_session(&server)?;
-    thread::sleep(WATCHED);
-    explain(&server, ping_host_behind(&guest))?;
+    thread::sleep(OBSERVATION_TIME);
+    with_daemon_log(&server, ping_host_behind(&guest))?;
     let new = only_session(&server)?;
 
-    explain(&server, client.expect_undisturbed())?;
-    explain(&server, before.expect_same(&Seen::now(&client, &interface)?))?;
-    expect_goes_on(&old, &resumed)?;
-    expect_goes_on(&resumed, &new)?;
+    with_daemon_log(&server, client.expect_undisturbed())?;
+    with_daemon_log(
+        &server,
+        before.expect_same(&ClientSnapshot::now(&client, &interface)?),
+    )?;
+    expect_same_session(&old, &resumed)?;
+    expect_same_session(&resumed, &new)?;
     let moved = new.rx_packets > resumed.rx_packets && new.tx_packets > resumed.tx_packets;
     expect_that(moved, || {
         format!("the counters stand still: {resumed:?} and {new:?}")
@@ -79,12 +82,12 @@ fn survives(image: &Image, ping: &str, stop: impl Fn(&mut Server) -> Result<()>)
 
 /// Client state that changes if the link goes down or is renegotiated.
 #[derive(Debug, PartialEq, Eq)]
-struct Seen {
+struct ClientSnapshot {
     interface_index: u32,
     configure_requests: usize,
 }
 
-impl Seen {
+impl ClientSnapshot {
     fn now(client: &Client, interface: &Interface) -> Result<Self> {
         Ok(Self {
             interface_index: client.interface_index(interface)?,
@@ -110,7 +113,7 @@ fn only_session(server: &Server) -> Result<SessionInfo> {
 }
 
 /// Checks that the session is the same and that no counter has decreased.
-fn expect_goes_on(old: &SessionInfo, new: &SessionInfo) -> Result<()> {
+fn expect_same_session(old: &SessionInfo, new: &SessionInfo) -> Result<()> {
     let identity = |session: &SessionInfo| {
         (
             session.tunnel_id,

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use holdfast_host::command::own_program;
+use holdfast_host::command::current_executable;
 use holdfast_host::{Error, Result};
 use holdfast_lab::capture::retry;
 use holdfast_lab::error::expect_that;
@@ -16,26 +16,26 @@ use holdfast_lab::namespace::Namespace;
 use holdfast_lab::node_config::{self, NodeUnderTest};
 use holdfast_lab::server::{Server, Settings};
 use holdfast_lab::topology::Veth;
-use holdfast_lab::{BEHIND_ADDRESS, Lab};
+use holdfast_lab::{CORE_HOST_ADDRESS, Lab};
 use holdfast_management::api::SiteInfo;
 
-use super::explain;
 use super::traffic::{ping_from, ping_from_behind};
+use super::with_daemon_log;
 use crate::bench::radius::{self, Radius};
 
 /// xl2tpd's secrets file does not allow spaces.
 const SECRET: &str = "between-two-sites";
 /// Allows for redials, which are several seconds apart.
-const UP_LIMIT: Duration = Duration::from_secs(40);
-/// The address of l2tpns. It assigns `GIVEN` to Holdfast.
+const UP_TIMEOUT: Duration = Duration::from_secs(40);
+/// The address of l2tpns. It assigns `ASSIGNED_ADDRESS` to Holdfast.
 const NEXT: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 3);
-const GIVEN: Ipv4Addr = Ipv4Addr::new(100, 66, 0, 7);
-/// The address of the remote Holdfast. `BEYOND` is a host behind it.
-const FAR: Ipv4Addr = Ipv4Addr::new(10, 71, 0, 50);
-const BEYOND: Ipv4Addr = Ipv4Addr::new(10, 99, 0, 2);
-const BEYOND6: &str = "2001:db8:99::2";
+const ASSIGNED_ADDRESS: Ipv4Addr = Ipv4Addr::new(100, 66, 0, 7);
+/// The address of the remote Holdfast. `REMOTE_HOST` is a host behind it.
+const REMOTE_NODE: Ipv4Addr = Ipv4Addr::new(10, 71, 0, 50);
+const REMOTE_HOST: Ipv4Addr = Ipv4Addr::new(10, 99, 0, 2);
+const REMOTE_HOST6: &str = "2001:db8:99::2";
 /// An address in the network behind the third-party LNS, configured on that LNS's host.
-const OF_PEER: Ipv4Addr = Ipv4Addr::new(10, 98, 0, 1);
+const PEER_LAN_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 98, 0, 1);
 const ROUTES: &str = "routes = [\"10.98.0.0/24\"]\n";
 
 fn site(endpoint: Ipv4Addr, more: &str) -> Settings {
@@ -49,9 +49,9 @@ fn site(endpoint: Ipv4Addr, more: &str) -> Settings {
 
 /// Waits until the site is up, and returns its status.
 fn wait_up(server: &Server) -> Result<SiteInfo> {
-    let deadline = Instant::now() + UP_LIMIT;
+    let deadline = Instant::now() + UP_TIMEOUT;
     loop {
-        let answer = server.ask(&["sites", "--json"])?;
+        let answer = server.run_json(&["sites", "--json"])?;
         let sites: Vec<SiteInfo> = serde_json::from_value(answer.clone())
             .map_err(|error| Error::unmet(format!("`holdfast sites --json`: {error} in {answer}")))?;
         match sites.into_iter().next() {
@@ -70,8 +70,8 @@ fn wait_up(server: &Server) -> Result<SiteInfo> {
 pub fn to_l2tpns(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     lab.behind.ip(&format!("addr add {NEXT}/24 dev eth0"))?;
-    lab.behind.ip(&format!("addr add {OF_PEER}/32 dev lo"))?;
-    let _radius = Radius::start_in(&lab.behind, GIVEN)?;
+    lab.behind.ip(&format!("addr add {PEER_LAN_ADDRESS}/32 dev lo"))?;
+    let _radius = Radius::start_in(&lab.behind, ASSIGNED_ADDRESS)?;
     let config = format!(
         "set debug 3\nset hostname \"next\"\nset bind_address {NEXT}\nset peer_address 100.66.0.1\nset l2tp_secret \"{SECRET}\"\n\
          set primary_radius 127.0.0.1\nset radius_secret \"{}\"\nset radius_authtypes \"pap\"\nset allow_duplicate_users yes\n\
@@ -83,10 +83,16 @@ pub fn to_l2tpns(image: &Image) -> Result<()> {
     let server = Server::start(&lab, &site(NEXT, &format!("ipv6 = false\n{ROUTES}")))?;
     let blamed = |error| Error::unmet(format!("{error}\n-- l2tpns\n{}", next.log()));
     let line = wait_up(&server).map_err(blamed)?;
-    expect_that(line.address == GIVEN.to_string(), || format!("{line:?}"))?;
+    expect_that(line.address == ASSIGNED_ADDRESS.to_string(), || {
+        format!("{line:?}")
+    })?;
     // l2tpns routes the assigned address into the tunnel, and Holdfast's end replies.
-    let answered = ping_from_behind(&lab, image, &format!("-c 3 -i 0.2 -W 2 -I {OF_PEER} {GIVEN}"));
-    explain(&server, answered).map_err(blamed).map(drop)
+    let answered = ping_from_behind(
+        &lab,
+        image,
+        &format!("-c 3 -i 0.2 -W 2 -I {PEER_LAN_ADDRESS} {ASSIGNED_ADDRESS}"),
+    );
+    with_daemon_log(&server, answered).map_err(blamed).map(drop)
 }
 
 /// Starts xl2tpd as an LNS, with pppd as the PPP server and a local network.
@@ -109,7 +115,7 @@ fn start_lns(guest: &Guest, authentication: &str) -> Result<()> {
     guest
         .check(&format!(
             "echo '\"us\" * \"ours\" *' >/etc/ppp/chap-secrets; chmod 600 /etc/ppp/chap-secrets\n\
-         ip link set lo up; ip addr add {OF_PEER}/32 dev lo; rm -f /run/xl2tpd/control\n\
+         ip link set lo up; ip addr add {PEER_LAN_ADDRESS}/32 dev lo; rm -f /run/xl2tpd/control\n\
          xl2tpd -D -c /share/lns.conf -p /run/xl2tpd.pid -C /run/xl2tpd/control >>/share/xl2tpd.log 2>&1 &\n\
          until [ -p /run/xl2tpd/control ]; do sleep 0.05; done"
         ))
@@ -147,27 +153,27 @@ fn dial_xl2tpd(image: &Image, authentication: &str, keys: &str) -> Result<()> {
     guest.check("ip route add 203.0.113.0/24 dev ppp0")?;
     let pings = "ping -c 3 -i 0.2 -W 2";
     // Ping Holdfast's end of the link and the network behind Holdfast, then ping in the other direction.
-    explain(&server, guest.check(&format!("{pings} {}", line.address))).map_err(blamed)?;
-    explain(
+    with_daemon_log(&server, guest.check(&format!("{pings} {}", line.address))).map_err(blamed)?;
+    with_daemon_log(
         &server,
-        guest.check(&format!("{pings} -I {OF_PEER} {BEHIND_ADDRESS}")),
+        guest.check(&format!("{pings} -I {PEER_LAN_ADDRESS} {CORE_HOST_ADDRESS}")),
     )
     .map_err(blamed)?;
-    let back = ping_from_behind(&lab, image, &format!("-c 3 -i 0.2 -W 2 {OF_PEER}"));
-    explain(&server, back).map_err(blamed).map(drop)
+    let back = ping_from_behind(&lab, image, &format!("-c 3 -i 0.2 -W 2 {PEER_LAN_ADDRESS}"));
+    with_daemon_log(&server, back).map_err(blamed).map(drop)
 }
 
 /// The namespaces of the remote Holdfast and of a host behind it.
-struct Far {
+struct RemoteSite {
     place: Namespace,
     beyond: Namespace,
 }
 
-impl Far {
+impl RemoteSite {
     fn build(lab: &Lab) -> Result<Self> {
         let (place, beyond) = (Namespace::create("far")?, Namespace::create("beyond")?);
         Veth::create([(&lab.lns, "far"), (&place, "eth0")], "")?
-            .up_on_bridge("access", format!("{FAR}/24"))?;
+            .up_on_bridge("access", format!("{REMOTE_NODE}/24"))?;
         Veth::create([(&place, "lan"), (&beyond, "eth0")], "")?;
         for (network, end, link) in [(&place, 1, "lan"), (&beyond, 2, "eth0")] {
             network.ip(&format!("addr add 10.99.0.{end}/24 dev {link}"))?;
@@ -185,7 +191,7 @@ impl Far {
         let settings = node_config::Settings {
             shards: 1,
             tun: "always",
-            listen: Some((FAR, 1701).into()),
+            listen: Some((REMOTE_NODE, 1701).into()),
             pool: "100.96.0.0/15",
             pool_lines: "link_prefixes = [\"2001:db8:300::/48\"]\n".to_owned(),
             lac: "host_name = \"*\"\nsecret = \"between-two-sites\"",
@@ -195,19 +201,19 @@ impl Far {
             launcher: self.place.launcher(),
             ..node_config::Settings::default()
         };
-        NodeUnderTest::start(&own_program().with_file_name("holdfast"), &settings)
+        NodeUnderTest::start(&current_executable().with_file_name("holdfast"), &settings)
             .map_err(|error| Error::unmet(format!("the far node: {error}")))
     }
 }
 
 /// Checks that IPv4 and IPv6 pass between the two networks after either node is killed and restarted, without
 /// a redial.
-pub fn two_of_ours(image: &Image) -> Result<()> {
+pub fn between_two_nodes(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
-    let far = Far::build(&lab)?;
+    let far = RemoteSite::build(&lab)?;
     let mut node = far.start()?;
     let routes = "routes = [\"10.99.0.0/24\", \"2001:db8:99::/64\"]\nkeepalive = \"5s\"\n";
-    let mut server = Server::start(&lab, &site(FAR, routes))?;
+    let mut server = Server::start(&lab, &site(REMOTE_NODE, routes))?;
     let before = wait_up(&server)?;
     let reach = |server: &Server, node: &NodeUnderTest| {
         let blamed = |error| {
@@ -215,14 +221,17 @@ pub fn two_of_ours(image: &Image) -> Result<()> {
             Error::unmet(format!("{error}\n-- the far node\n{log}"))
         };
         let pings = "-c 3 -i 0.2 -W 2";
-        for to in [format!("{pings} {BEYOND}"), format!("-6 {pings} {BEYOND6}")] {
-            explain(server, ping_from_behind(&lab, image, &to)).map_err(blamed)?;
+        for to in [
+            format!("{pings} {REMOTE_HOST}"),
+            format!("-6 {pings} {REMOTE_HOST6}"),
+        ] {
+            with_daemon_log(server, ping_from_behind(&lab, image, &to)).map_err(blamed)?;
         }
         for to in [
-            format!("{pings} {BEHIND_ADDRESS}"),
+            format!("{pings} {CORE_HOST_ADDRESS}"),
             format!("-6 {pings} 2001:db8:ff::2"),
         ] {
-            explain(server, ping_from(&far.beyond, image, &to)).map_err(blamed)?;
+            with_daemon_log(server, ping_from(&far.beyond, image, &to)).map_err(blamed)?;
         }
         Ok(())
     };

@@ -12,15 +12,15 @@ use holdfast_lab::image::Image;
 use holdfast_lab::namespace::Namespace;
 use holdfast_lab::server::{Server, Settings, USERS};
 use holdfast_lab::tcp_transfer::Transfer;
-use holdfast_lab::{BEHIND_ADDRESS, Lab};
+use holdfast_lab::{CORE_HOST_ADDRESS, Lab};
 
-use super::{connect, explain, ping_host_behind, subscriber};
+use super::{connect, ping_host_behind, subscriber, with_daemon_log};
 
 /// The guest's kernel makes a transfer slow: about two seconds of CPU time for each megabyte, both ways.
 pub(super) const TRANSFER_BYTES: usize = 10_000_000;
 /// For `--long`.
 const LONG_TRANSFER_BYTES: usize = 50_000_000;
-const TRANSFER_LIMIT: Duration = Duration::from_secs(120);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(120);
 /// Length of the IPv4 and ICMP headers, which `ping -s` does not include.
 const PING_HEADERS: u16 = 28;
 
@@ -29,12 +29,12 @@ pub fn ping_behind(image: &Image) -> Result<()> {
     let server = Server::start(&lab, &Settings::default())?;
     let guest = lab.boot_guest()?;
     let (client, interface) = connect(&guest, &server, &subscriber(0))?;
-    explain(&server, ping_host_behind(&guest))?;
-    explain(
+    with_daemon_log(&server, ping_host_behind(&guest))?;
+    with_daemon_log(
         &server,
         guest.check(&format!("ping -c 3 -i 0.2 -W 2 {}", interface.peer)),
     )?;
-    explain(
+    with_daemon_log(
         &server,
         ping_from_behind(&lab, image, &format!("-c 3 -i 0.2 -W 2 {}", interface.local)),
     )?;
@@ -62,9 +62,9 @@ fn transfer(image: &Image, bytes: usize) -> Result<()> {
 /// compares checksums.
 pub(super) fn expect_transfers(lab: &Lab, server: &Server, guest: &Guest, bytes: usize) -> Result<()> {
     let source = Transfer::source(lab, bytes)?;
-    let script = format!("nc {BEHIND_ADDRESS} {} </dev/null | md5sum", source.port);
+    let script = format!("nc {CORE_HOST_ADDRESS} {} </dev/null | md5sum", source.port);
     let start = Instant::now();
-    let seen = explain(server, guest.finish(guest.start(&script)?, TRANSFER_LIMIT))?.stdout;
+    let seen = with_daemon_log(server, guest.finish(guest.start(&script)?, TRANSFER_TIMEOUT))?.stdout;
     let down = start.elapsed();
     let sent = source.checksum()?;
     expect_that(seen.starts_with(&sent), || {
@@ -73,9 +73,12 @@ pub(super) fn expect_transfers(lab: &Lab, server: &Server, guest: &Guest, bytes:
 
     let sink = Transfer::sink(lab)?;
     guest.check(&format!("head -c {bytes} /dev/urandom >/share/up"))?;
-    let script = format!("md5sum </share/up; nc {BEHIND_ADDRESS} {} </share/up", sink.port);
+    let script = format!(
+        "md5sum </share/up; nc {CORE_HOST_ADDRESS} {} </share/up",
+        sink.port
+    );
     let start = Instant::now();
-    let sent = explain(server, guest.finish(guest.start(&script)?, TRANSFER_LIMIT))?.stdout;
+    let sent = with_daemon_log(server, guest.finish(guest.start(&script)?, TRANSFER_TIMEOUT))?.stdout;
     let seen = sink.checksum()?;
     let up = start.elapsed();
     println!(
@@ -114,9 +117,9 @@ fn large_pings(image: &Image, mru: u16) -> Result<()> {
     let fitting = mru - PING_HEADERS;
 
     let up = |arguments: String| {
-        explain(
+        with_daemon_log(
             &server,
-            guest.check(&format!("ping -c 3 -i 0.2 -W 2 {arguments} {BEHIND_ADDRESS}")),
+            guest.check(&format!("ping -c 3 -i 0.2 -W 2 {arguments} {CORE_HOST_ADDRESS}")),
         )
     };
     up(format!("-M do -s {fitting}"))?;
@@ -129,8 +132,8 @@ fn large_pings(image: &Image, mru: u16) -> Result<()> {
             &format!("-c 3 -i 0.2 -W 2 {arguments} {}", interface.local),
         )
     };
-    explain(&server, down(format!("-M do -s {fitting}")))?;
-    explain(&server, down("-M dont -s 4000".to_owned()))?;
+    with_daemon_log(&server, down(format!("-M do -s {fitting}")))?;
+    with_daemon_log(&server, down("-M dont -s 4000".to_owned()))?;
     match down(format!("-M do -s {}", fitting + 1)) {
         Err(Error::Command { output, .. }) => expect_that(output.contains(&format!("mtu = {mru}")), || {
             format!(
@@ -155,9 +158,9 @@ pub fn four_clients(image: &Image) -> Result<()> {
         .collect::<Result<Vec<_>>>()?;
     let dial_and_ping = |number: usize| {
         let (client, interface) = connect(&guests[number], &server, &subscriber(number))?;
-        explain(
+        with_daemon_log(
             &server,
-            guests[number].check(&format!("ping -c 10 -i 0.2 -W 2 {BEHIND_ADDRESS}")),
+            guests[number].check(&format!("ping -c 10 -i 0.2 -W 2 {CORE_HOST_ADDRESS}")),
         )?;
         client.expect_undisturbed()?;
         Ok(interface.local)

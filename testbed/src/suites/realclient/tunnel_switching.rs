@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 
 use holdfast_host::Result;
-use holdfast_lab::dialup::UP_LIMIT;
+use holdfast_lab::dialup::INTERFACE_UP_TIMEOUT;
 use holdfast_lab::error::expect_that;
 use holdfast_lab::guest::Guest;
 use holdfast_lab::image::Image;
@@ -15,7 +15,7 @@ use holdfast_lab::topology::Veth;
 use holdfast_lab::{LNS_ADDRESS, Lab};
 
 use super::traffic::{TRANSFER_BYTES, expect_transfers};
-use super::{PASSWORD, connect, explain, ping_host_behind, subscriber};
+use super::{PASSWORD, connect, ping_host_behind, subscriber, with_daemon_log};
 use crate::bench::radius::{self, Radius};
 
 /// Where l2tpns listens.
@@ -47,7 +47,7 @@ pub fn to_l2tpns(image: &Image) -> Result<()> {
     let blamed = |error| holdfast_host::Error::unmet(format!("{error}\n-- l2tpns\n{}", next.log()));
     let (client, interface) = connect(&guest, &server, &subscriber(0)).map_err(blamed)?;
     expect_that(interface.local == SUBSCRIBER, || format!("{interface:?}"))?;
-    explain(&server, ping_host_behind(&guest)).map_err(blamed)?;
+    with_daemon_log(&server, ping_host_behind(&guest)).map_err(blamed)?;
 
     expect_transfers(&lab, &server, &guest, TRANSFER_BYTES).map_err(blamed)?;
     let sessions = server.sessions()?;
@@ -87,7 +87,7 @@ pub fn from_l2tpns(image: &Image) -> Result<()> {
     };
     let interface = dial_by_pppoe(&guest).map_err(blamed)?;
     expect_that(interface.starts_with("100.64."), || interface.clone())?;
-    explain(&server, ping_host_behind(&guest)).map_err(blamed)?;
+    with_daemon_log(&server, ping_host_behind(&guest)).map_err(blamed)?;
     let sessions = server.sessions()?;
     expect_that(sessions.len() == 1 && sessions[0].user == WHOLESALE_USER, || {
         format!("{sessions:?}")
@@ -105,10 +105,15 @@ fn dial_by_pppoe(guest: &Guest) -> Result<String> {
         ),
     )?;
     guest.check("modprobe pppoe; pppd file /share/pppoe.options >>/share/pppd.log 2>&1 &")?;
-    guest.wait_for("the client's PPPoE interface", UP_LIMIT, since, |line| {
-        let mut words = line.strip_prefix("ppp up")?.split_whitespace();
-        words.nth(1).map(str::to_owned)
-    })
+    guest.wait_for(
+        "the client's PPPoE interface",
+        INTERFACE_UP_TIMEOUT,
+        since,
+        |line| {
+            let mut words = line.strip_prefix("ppp up")?.split_whitespace();
+            words.nth(1).map(str::to_owned)
+        },
+    )
 }
 
 /// Returns the l2tpns configuration. l2tpns authenticates with its global `l2tp_secret`, regardless of the

@@ -3,20 +3,20 @@
 
 use holdfast_cluster::commands::SessionKey;
 use holdfast_cluster::records::Prefix;
-use holdfast_lns::address_reuse::Inherited;
+use holdfast_lns::address_reuse::ReusedNetwork;
 use holdfast_protocol::SessionIds;
 
 use super::*;
 
 /// Calls from this number up get bad records.
-pub const CARELESS_FROM: u16 = 100;
+pub const FIRST_BAD_CALL: u16 = 100;
 
 /// Exceeds the table's size limit for a row.
 const TOO_LARGE: usize = 20_000;
 
 impl World {
     /// Returns the subscriber's special authorization, or `None` if it just gets `address`.
-    pub(super) fn look_up(&mut self, key: SessionIds, number: u32, address: Ipv4Addr) -> Option<Grant> {
+    pub(super) fn custom_grant(&mut self, key: SessionIds, number: u32, address: Ipv4Addr) -> Option<Grant> {
         let mut grant = Grant {
             address: Some(address),
             local: Ipv4Addr::new(192, 0, 2, 1),
@@ -24,26 +24,31 @@ impl World {
         };
         match self.records.get(&number) {
             Some(record) => record(&mut grant),
-            None if self.is_careless && number & 0xff >= u32::from(CARELESS_FROM) => {
-                self.spoil(key, &mut grant)
+            None if self.is_careless && number & 0xff >= u32::from(FIRST_BAD_CALL) => {
+                self.corrupt_grant(key, &mut grant)
             }
             None => return None,
         }
         Some(grant)
     }
 
-    fn spoil(&mut self, key: SessionIds, grant: &mut Grant) {
+    fn corrupt_grant(&mut self, key: SessionIds, grant: &mut Grant) {
         let shared = Ipv4Addr::new(10, 255, 0, 1);
         let prefix = |text: &str| Some(text.parse().expect("a prefix"));
         match self.entropy.next_u64() % 9 {
-            0 => grant.address = self.somebodys().map(|(address, _)| address).or(grant.address),
+            0 => {
+                grant.address = self
+                    .random_used_address()
+                    .map(|(address, _)| address)
+                    .or(grant.address)
+            }
             1 => grant.address = Some(shared),
             2 => grant.profile.identity.classes = vec![vec![0; TOO_LARGE]],
-            3 => grant.replaces = self.somebodys().map(|(_, holder)| holder),
+            3 => grant.replaces = self.random_used_address().map(|(_, holder)| holder),
             4 => grant.replaces = Some(SessionKey::new(key.0, key.1)),
             5 => grant.delegated_prefix = prefix("2001:db8:5::/56"),
             6 => grant.link_prefix = prefix("2001:db8:5:1::/64"),
-            7 => grant.inherits.push(Inherited {
+            7 => grant.inherits.push(ReusedNetwork {
                 network: Prefix::host(shared.into()),
                 from: b"nobody".to_vec(),
             }),
@@ -52,7 +57,7 @@ impl World {
     }
 
     /// Returns a random address that is in use, and its session.
-    fn somebodys(&mut self) -> Option<(Ipv4Addr, SessionKey)> {
+    fn random_used_address(&mut self) -> Option<(Ipv4Addr, SessionKey)> {
         let up = self.lacs.iter().flat_map(|lac| lac.line.calls.values());
         let up = up
             .filter(|call| call.client.is_up())

@@ -5,10 +5,10 @@ use holdfast_aaa::radius::{Builder, Code};
 use holdfast_cluster::replica::Transport;
 use holdfast_cluster::{NodeId, Replica, ReplicaConfig};
 use holdfast_config::radius_attributes::dictionary::attribute;
-use holdfast_runtime::radius_sockets::{Answer, Taker};
+use holdfast_runtime::radius_sockets::{OutcomeCallback, RadiusOutcome};
 use holdfast_runtime::table::ReplyTo;
 use holdfast_runtime::table::engine::Step;
-use holdfast_testbed::sim::runtime::{Event, Start};
+use holdfast_testbed::sim::runtime::{Event, RuntimeParams};
 
 use super::*;
 
@@ -17,9 +17,9 @@ const START_TICKS: u32 = 300;
 
 /// A standalone node sends no Raft messages.
 #[derive(Debug)]
-struct Alone;
+struct NoTransport;
 
-impl Transport for Alone {
+impl Transport for NoTransport {
     fn send(&mut self, to: NodeId, _: Vec<u8>) {
         panic!("there is no node {to}");
     }
@@ -34,9 +34,9 @@ pub(super) fn open(
     seed: u64,
 ) -> Runtime {
     let node = NodeId::new(1);
-    let (replica, _) =
-        Replica::open_with(ReplicaConfig::single(node, seed), disk.open(), Alone).expect("the log opens");
-    Runtime::new(Start {
+    let (replica, _) = Replica::open_with(ReplicaConfig::single(node, seed), disk.open(), NoTransport)
+        .expect("the log opens");
+    Runtime::new(RuntimeParams {
         node,
         now,
         config: Arc::new(config.clone()),
@@ -53,7 +53,7 @@ impl World {
         let released: Vec<_> = self.held.drain(..count.min(self.held.len())).collect();
         for proposal in released {
             self.at_table(proposal);
-            self.settle();
+            self.run_until_idle();
         }
     }
 
@@ -104,7 +104,7 @@ impl World {
             self.lns.table.handle_input(restore);
         }
         self.commit();
-        self.settle();
+        self.run_until_idle();
     }
 
     pub(super) fn tick_table(&mut self) {
@@ -140,7 +140,7 @@ impl World {
     }
 
     /// Runs the engines until no input is queued.
-    pub(super) fn settle(&mut self) {
+    pub(super) fn run_until_idle(&mut self) {
         self.carry_out();
         while self.lns.step() {
             self.input_done();
@@ -174,16 +174,16 @@ impl World {
             let way = if matches!(request, Request::ProposeExtended(..)) {
                 self.way
             } else {
-                Way::Open
+                ProposalDelivery::Open
             };
             let proposal = Proposal {
                 request,
                 process: self.process,
             };
             match way {
-                Way::Open => self.schedule(COMMIT, Arrival::Table(Box::new(proposal))),
-                Way::Held => self.held.push(proposal),
-                Way::Cut => {}
+                ProposalDelivery::Open => self.schedule(COMMIT_LATENCY, Arrival::Table(Box::new(proposal))),
+                ProposalDelivery::Held => self.held.push(proposal),
+                ProposalDelivery::Cut => {}
             }
         }
     }
@@ -222,19 +222,19 @@ impl World {
 
     /// Accepts every login, with an address derived from the user name. Authorizations that no RADIUS reply
     /// could produce are passed to the engine directly.
-    fn answer(&mut self, ids: SessionIds, taker: Taker) {
+    fn answer(&mut self, ids: SessionIds, taker: OutcomeCallback) {
         let mut number = 0;
         self.lns.at_session(ids, |session| {
             let name = String::from_utf8_lossy(session.core().expect("it has just asked").name());
             number = name.parse().expect("subscribers are numbers here");
         });
         let address = Ipv4Addr::from(0x0a00_0000 + number);
-        if let Some(grant) = self.look_up(ids, number, address) {
+        if let Some(grant) = self.custom_grant(ids, number, address) {
             return self.lns.at_session(ids, |session| session.decide(Ok(grant)));
         }
         let mut accept = Builder::new(Code::ACCESS_ACCEPT, 0);
         accept.octets(attribute::FRAMED_IP_ADDRESS, &address.octets());
-        taker(Answer::Reply {
+        taker(RadiusOutcome::Reply {
             group: "default".into(),
             server: "radius".into(),
             octets: accept.finish_reply(b"", &[0; 16]).expect("it is short"),

@@ -10,7 +10,7 @@ use holdfast_protocol::TunnelId;
 use super::*;
 use crate::accounting::sender::Interim;
 use crate::radius::Packet;
-use crate::radius::attributes::LONGEST_VALUE;
+use crate::radius::attributes::MAX_VALUE_LEN;
 
 fn nas() -> Nas {
     Nas {
@@ -24,7 +24,7 @@ fn nas() -> Nas {
     }
 }
 
-fn of_host(last: u8) -> Option<SocketAddress> {
+fn test_address(last: u8) -> Option<SocketAddress> {
     Some(SocketAddress {
         ip: vec![192, 0, 2, last],
         port: 1701,
@@ -73,7 +73,7 @@ fn session() -> SessionRow {
     }
 }
 
-fn owed(kind: AccountingKind) -> Arc<Owed> {
+fn pending_record(kind: AccountingKind) -> Arc<Owed> {
     Arc::new(Owed {
         sequence: 1,
         kind,
@@ -81,12 +81,12 @@ fn owed(kind: AccountingKind) -> Arc<Owed> {
         event_elapsed_ms: 0,
         event_unix_s: 1_800_000_060,
         tunnel: TunnelId::new(0x0301).expect("not zero"),
-        peer: of_host(9),
+        peer: test_address(9),
         host_name: b"lac".to_vec(),
         profile: "any".into(),
         session: Arc::new(session()),
         terminate_cause: 4,
-        local: of_host(1),
+        local: test_address(1),
         traffic: None,
     })
 }
@@ -100,18 +100,18 @@ fn traffic() -> Traffic {
     }
 }
 
-type Said = BTreeMap<u8, Vec<Vec<u8>>>;
+type AttributeMap = BTreeMap<u8, Vec<Vec<u8>>>;
 
 /// Encodes the request, and returns its attribute values by type.
-fn said(request: &Request) -> Said {
-    said_by(&nas(), request)
+fn encoded_attributes(request: &Request) -> AttributeMap {
+    encoded_attributes_for_nas(&nas(), request)
 }
 
-fn said_by(nas: &Nas, request: &Request) -> Said {
-    let content = content(nas, request).expect("it fits");
+fn encoded_attributes_for_nas(nas: &Nas, request: &Request) -> AttributeMap {
+    let content = build_accounting_request(nas, request).expect("it fits");
     let (octets, _) = content.encode(1, b"secret", [0; 16]).expect("it fits");
     let packet = Packet::parse(&octets).expect("ours");
-    let mut said = Said::new();
+    let mut said = AttributeMap::new();
     for attribute in packet.attributes() {
         said.entry(attribute.kind)
             .or_default()
@@ -120,7 +120,7 @@ fn said_by(nas: &Nas, request: &Request) -> Said {
     said
 }
 
-fn number(said: &Said, kind: u8) -> Option<u32> {
+fn number(said: &AttributeMap, kind: u8) -> Option<u32> {
     let [value] = said.get(&kind)?.as_slice() else {
         panic!("{kind} twice");
     };
@@ -129,36 +129,36 @@ fn number(said: &Said, kind: u8) -> Option<u32> {
     ))
 }
 
-fn text(said: &Said, kind: u8) -> String {
+fn text(said: &AttributeMap, kind: u8) -> String {
     String::from_utf8(said[&kind][0].clone()).expect("text")
 }
 
 #[test]
-fn what_happened_before_the_table_knew_the_time_bears_none() {
-    let mut early = Owed::clone(&owed(AccountingKind::Start));
+fn event_before_the_first_table_tick_has_no_timestamp() {
+    let mut early = Owed::clone(&pending_record(AccountingKind::Start));
     early.event_unix_s = 0;
-    let said_early = said(&Request::Owed(Arc::new(early), None));
+    let said_early = encoded_attributes(&Request::Owed(Arc::new(early), None));
     assert!(!said_early.contains_key(&attribute::EVENT_TIMESTAMP));
-    let dated = said(&Request::Owed(owed(AccountingKind::Start), None));
+    let dated = encoded_attributes(&Request::Owed(pending_record(AccountingKind::Start), None));
     assert_eq!(number(&dated, attribute::EVENT_TIMESTAMP), Some(1_800_000_060));
 }
 
 #[test]
-fn a_session_that_another_lns_serves_may_be_a_link_of_a_tunnel() {
+fn switched_session_is_reported_as_tunnel_link_if_configured() {
     let linked = Nas {
         tunnel_links: true,
         ..nas()
     };
     for (kind, of_ours, of_others) in [(AccountingKind::Start, 1, 12), (AccountingKind::Stop, 2, 13)] {
-        let mut owed = Owed::clone(&owed(kind));
+        let mut owed = Owed::clone(&pending_record(kind));
         let status = |nas: &Nas, owed: &Owed| {
-            let said = said_by(nas, &Request::Owed(Arc::new(owed.clone()), None));
+            let said = encoded_attributes_for_nas(nas, &Request::Owed(Arc::new(owed.clone()), None));
             number(&said, attribute::ACCT_STATUS_TYPE)
         };
         assert_eq!(status(&linked, &owed), Some(of_ours));
         let onward = Onward {
             name: "shops".into(),
-            endpoint: of_host(7),
+            endpoint: test_address(7),
         };
         owed.session = Arc::new(SessionRow {
             onward: Some(onward),
@@ -169,7 +169,7 @@ fn a_session_that_another_lns_serves_may_be_a_link_of_a_tunnel() {
     }
 }
 
-fn check_session(said: &Said) {
+fn check_session(said: &AttributeMap) {
     for (kind, expected) in [
         (32, "isp"),
         (44, "0000002a00000000deadbeef"),
@@ -215,8 +215,8 @@ fn check_session(said: &Said) {
 }
 
 #[test]
-fn a_start_says_who_and_where_and_no_traffic() {
-    let said = said(&Request::Owed(owed(AccountingKind::Start), None));
+fn start_has_session_attributes_but_no_counters() {
+    let said = encoded_attributes(&Request::Owed(pending_record(AccountingKind::Start), None));
     check_session(&said);
     assert_eq!(number(&said, 40), Some(1));
     assert_eq!(number(&said, 55), Some(1_800_000_060));
@@ -226,8 +226,11 @@ fn a_start_says_who_and_where_and_no_traffic() {
 }
 
 #[test]
-fn s_161_a_stop_carries_gigawords_its_cause_and_how_long_it_was() {
-    let said = said(&Request::Owed(owed(AccountingKind::Stop), Some(traffic())));
+fn s_161_stop_has_gigawords_terminate_cause_and_session_time() {
+    let said = encoded_attributes(&Request::Owed(
+        pending_record(AccountingKind::Stop),
+        Some(traffic()),
+    ));
     check_session(&said);
     let expected = [
         (40, 2),
@@ -246,26 +249,26 @@ fn s_161_a_stop_carries_gigawords_its_cause_and_how_long_it_was() {
 }
 
 #[test]
-fn the_time_in_which_no_node_ran_counts() {
-    let mut stop = Owed::clone(&owed(AccountingKind::Stop));
+fn session_time_includes_cluster_downtime() {
+    let mut stop = Owed::clone(&pending_record(AccountingKind::Stop));
     let mut session = session();
     session.ppp.as_mut().expect("it is there").opened_elapsed_ms = 10_000;
     stop.event_elapsed_ms = 3_610_000;
     stop.session = Arc::new(session);
-    let said = said(&Request::Owed(Arc::new(stop), Some(traffic())));
+    let said = encoded_attributes(&Request::Owed(Arc::new(stop), Some(traffic())));
     assert_eq!(number(&said, attribute::ACCT_SESSION_TIME), Some(3_600));
 }
 
 #[test]
-fn an_interim_says_how_far_it_is() {
+fn interim_has_current_counters_and_no_terminate_cause() {
     let tunnel = TunnelRow {
         tunnel_id: 0x0301,
-        peer: of_host(9),
-        local: of_host(1),
+        peer: test_address(9),
+        local: test_address(1),
         host_name: b"lac".to_vec(),
         ..TunnelRow::default()
     };
-    let said = said(&Request::Interim(Arc::new(Interim {
+    let said = encoded_attributes(&Request::Interim(Arc::new(Interim {
         tunnel: Arc::new(tunnel),
         session: Arc::new(session()),
         traffic: traffic(),
@@ -281,13 +284,13 @@ fn an_interim_says_how_far_it_is() {
 }
 
 #[test]
-fn an_accounting_on_or_off_says_no_more_than_who() {
+fn accounting_on_and_off_have_only_nas_attributes() {
     let unix_s = 1_800_000_000;
     for (request, status, name) in [
         (Request::On { unix_s }, 7, "on-6b49d200"),
         (Request::Off { unix_s }, 8, "off-6b49d200"),
     ] {
-        let said = said(&request);
+        let said = encoded_attributes(&request);
         assert_eq!(said.keys().copied().collect::<Vec<_>>(), [4, 32, 40, 44, 55]);
         assert_eq!(
             (number(&said, 40), number(&said, 55)),
@@ -298,27 +301,33 @@ fn an_accounting_on_or_off_says_no_more_than_who() {
 }
 
 #[test]
-fn the_same_record_is_the_same_octets_whoever_writes_it() {
+fn record_encoding_is_deterministic() {
     assert_eq!(
-        said(&Request::Owed(owed(AccountingKind::Stop), Some(traffic()))),
-        said(&Request::Owed(owed(AccountingKind::Stop), Some(traffic())))
+        encoded_attributes(&Request::Owed(
+            pending_record(AccountingKind::Stop),
+            Some(traffic())
+        )),
+        encoded_attributes(&Request::Owed(
+            pending_record(AccountingKind::Stop),
+            Some(traffic())
+        ))
     );
 }
 
 #[test]
-fn more_than_fits_is_refused_by_name() {
+fn oversized_record_error_names_the_attribute() {
     let mut session = session();
-    session.ppp.as_mut().expect("it is open").classes = vec![vec![1; LONGEST_VALUE]; 16];
+    session.ppp.as_mut().expect("it is open").classes = vec![vec![1; MAX_VALUE_LEN]; 16];
     let owed = Owed {
         session: Arc::new(session),
-        ..Owed::clone(&owed(AccountingKind::Start))
+        ..Owed::clone(&pending_record(AccountingKind::Start))
     };
-    let refused = content(&nas(), &Request::Owed(Arc::new(owed), None)).map(|_| ());
+    let refused = build_accounting_request(&nas(), &Request::Owed(Arc::new(owed), None)).map(|_| ());
     assert_eq!(refused, Err(TooLong(attribute::CLASS)));
 }
 
 #[test]
-fn a_local_user_without_anything_is_accounted_as_he_called_himself() {
+fn local_user_record_uses_login_name_and_omits_missing_attributes() {
     let mut session = session();
     let ppp = session.ppp.as_mut().expect("it is open");
     (ppp.identity, ppp.link_prefix, ppp.delegated_prefix) = (None, None, None);
@@ -328,13 +337,13 @@ fn a_local_user_without_anything_is_accounted_as_he_called_himself() {
         session: Arc::new(session),
         peer: None,
         local: None,
-        ..Owed::clone(&owed(AccountingKind::Start))
+        ..Owed::clone(&pending_record(AccountingKind::Start))
     };
-    let said = said(&Request::Owed(Arc::new(owed), None));
+    let said = encoded_attributes(&Request::Owed(Arc::new(owed), None));
     assert_eq!((text(&said, 1), number(&said, 45)), ("ann".into(), Some(2)));
     assert_eq!(
         text(&said, 31).len(),
-        LONGEST_VALUE,
+        MAX_VALUE_LEN,
         "cut to what an attribute holds"
     );
     for kind in [65, 66, 67, 77, 89, 97, 123] {

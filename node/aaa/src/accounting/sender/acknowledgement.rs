@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::{ACKNOWLEDGE_AT_ONCE, ACKNOWLEDGE_DELAY, ACKNOWLEDGING_MAX, Command, Sender};
+use super::{ACKNOWLEDGE_BATCH_MAX, ACKNOWLEDGE_DELAY, ACKNOWLEDGING_MAX, Command, Sender};
 
 impl Sender {
     /// Reports the table's result for a [`Command::Acknowledge`]. Unless it was `accepted`, the records are
@@ -11,12 +11,12 @@ impl Sender {
     pub fn acknowledged(&mut self, now: Duration, sequences: &[u64], accepted: bool) {
         for sequence in sequences {
             if self.asked.remove(sequence) && !accepted {
-                self.settle(now, *sequence);
+                self.queue_acknowledgement(now, *sequence);
             }
         }
     }
 
-    pub(super) fn settle(&mut self, now: Duration, sequence: u64) {
+    pub(super) fn queue_acknowledgement(&mut self, now: Duration, sequence: u64) {
         self.unasked.insert(sequence);
         self.unasked_since.get_or_insert(now);
     }
@@ -29,10 +29,10 @@ impl Sender {
     }
 
     pub(super) fn acknowledge(&mut self, now: Duration) -> Option<Command> {
-        if now < self.acknowledge_at()? && self.unasked.len() < ACKNOWLEDGE_AT_ONCE {
+        if now < self.acknowledge_at()? && self.unasked.len() < ACKNOWLEDGE_BATCH_MAX {
             return None;
         }
-        let rest = match self.unasked.iter().nth(ACKNOWLEDGE_AT_ONCE) {
+        let rest = match self.unasked.iter().nth(ACKNOWLEDGE_BATCH_MAX) {
             Some(&first) => self.unasked.split_off(&first),
             None => BTreeSet::new(),
         };

@@ -4,25 +4,25 @@ use std::time::Duration;
 
 use holdfast_planted_bugs::{Bug, is_planted};
 
-use super::record_backoff::LeftOut;
-use super::{Key, RETRY_MAX, RETRY_MIN, Sender, ServerGroup, Silence};
+use super::record_backoff::RecordBackoff;
+use super::{GroupBackoff, RETRY_MAX, RETRY_MIN, RequestKey, Sender, ServerGroup};
 
 impl Sender {
     /// Reports that a server has confirmed the request.
-    pub fn answered(&mut self, now: Duration, key: Key) {
-        let Some((group, _)) = self.landed(key) else {
+    pub fn answered(&mut self, now: Duration, key: RequestKey) {
+        let Some((group, _)) = self.remove_in_flight(key) else {
             return;
         };
         group.silent = None;
         group.answered_at = Some(now);
         match key {
-            Key::On(number) => group.on = group.on.filter(|(on, _)| *on != number),
-            Key::Owed(sequence) => {
+            RequestKey::On(number) => group.on = group.on.filter(|(on, _)| *on != number),
+            RequestKey::Owed(sequence) => {
                 self.tally.delivered += 1;
                 self.drop_record(sequence);
-                self.settle(now, sequence);
+                self.queue_acknowledgement(now, sequence);
             }
-            Key::Interim(number) => {
+            RequestKey::Interim(number) => {
                 self.tally.interims += 1;
                 self.end_interim(number);
             }
@@ -30,16 +30,16 @@ impl Sender {
     }
 
     /// Reports that no server of the group has confirmed the request, despite retransmissions.
-    pub fn unanswered(&mut self, now: Duration, key: Key) {
+    pub fn unanswered(&mut self, now: Duration, key: RequestKey) {
         if is_planted(Bug::AccountingSettledUnseen) {
             return self.answered(now, key);
         }
         self.tally.unanswered += 1;
-        let Some((group, sent_at)) = self.landed(key) else {
+        let Some((group, sent_at)) = self.remove_in_flight(key) else {
             return;
         };
         if group.answered_at.is_some_and(|at| at > sent_at) {
-            return self.left_out(now, sent_at, key);
+            return self.handle_ignored_request(now, sent_at, key);
         }
         // Requests that were in flight together time out together, so increase the backoff only once.
         let wait = match group.silent {
@@ -49,21 +49,21 @@ impl Sender {
         };
         if let Some(wait) = wait {
             let until = now + wait;
-            group.silent = Some(Silence { wait, until });
+            group.silent = Some(GroupBackoff { wait, until });
         }
         for number in std::mem::take(&mut group.interims) {
             self.drop_interim(number);
         }
         match key {
-            Key::On(_) => {}
-            Key::Owed(sequence) => {
+            RequestKey::On(_) => {}
+            RequestKey::Owed(sequence) => {
                 let name = self
                     .records
                     .get(&sequence)
                     .map(|record| record.owed.session.acct_session_id.clone());
-                name.iter().for_each(|name| self.refresh(name));
+                name.iter().for_each(|name| self.advance_session_queue(name));
             }
-            Key::Interim(number) => {
+            RequestKey::Interim(number) => {
                 self.tally.interims_dropped += 1;
                 self.end_interim(number);
             }
@@ -71,20 +71,20 @@ impl Sender {
     }
 
     /// Handles a request that timed out although the group answered other requests.
-    fn left_out(&mut self, now: Duration, sent_at: Duration, key: Key) {
+    fn handle_ignored_request(&mut self, now: Duration, sent_at: Duration, key: RequestKey) {
         let sequence = match key {
             // An Accounting-On is sent only while no other request to its group is in flight.
-            Key::On(_) => return,
-            Key::Interim(number) => {
+            RequestKey::On(_) => return,
+            RequestKey::Interim(number) => {
                 self.tally.interims_dropped += 1;
                 return self.end_interim(number);
             }
-            Key::Owed(sequence) => sequence,
+            RequestKey::Owed(sequence) => sequence,
         };
         let Some(record) = self.records.get_mut(&sequence) else {
             return;
         };
-        let left_out = LeftOut::after(record.left_out, sent_at, now);
+        let left_out = RecordBackoff::after_failure(record.left_out, sent_at, now);
         record.left_out = Some(left_out);
         let notice = left_out.notice(&record.owed, &record.group);
         let is_given_up = notice.as_ref().is_some_and(|notice| notice.given_up);
@@ -92,7 +92,7 @@ impl Sender {
         if is_given_up {
             self.tally.given_up += 1;
             self.drop_record(sequence);
-            return self.settle(now, sequence);
+            return self.queue_acknowledgement(now, sequence);
         }
         record.rests = true;
         if let Some(group) = self.groups.get_mut(&record.group) {
@@ -101,7 +101,7 @@ impl Sender {
     }
 
     /// Requeues the ignored records whose backoff has expired.
-    pub(super) fn wake(&mut self, now: Duration) {
+    pub(super) fn requeue_due_records(&mut self, now: Duration) {
         let mut due = Vec::new();
         for group in self.groups.values_mut() {
             while let Some(first) = group.resting.first().filter(|(at, _)| *at <= now) {
@@ -113,38 +113,38 @@ impl Sender {
             if let Some(record) = self.records.get_mut(&sequence) {
                 record.rests = false;
                 let name = record.owed.session.acct_session_id.clone();
-                self.refresh(&name);
+                self.advance_session_queue(&name);
             }
         }
     }
 
     /// Reports that a request in flight was cancelled with an unknown outcome.
-    pub fn cancelled(&mut self, key: Key) {
-        self.landed(key);
+    pub fn cancelled(&mut self, key: RequestKey) {
+        self.remove_in_flight(key);
         match key {
-            Key::On(_) => {}
+            RequestKey::On(_) => {}
             // The tunnel may have returned to this node meanwhile.
-            Key::Owed(sequence) => {
+            RequestKey::Owed(sequence) => {
                 if let Some(owed) = self.owed(sequence).cloned() {
-                    self.refresh(&owed.session.acct_session_id);
+                    self.advance_session_queue(&owed.session.acct_session_id);
                 }
             }
-            Key::Interim(number) => self.end_interim(number),
+            RequestKey::Interim(number) => self.end_interim(number),
         }
     }
 
     /// Reports that a request can never be sent. Its record is removed from the table, but not counted as
     /// delivered.
-    pub fn discarded(&mut self, now: Duration, key: Key) {
+    pub fn discarded(&mut self, now: Duration, key: RequestKey) {
         self.cancelled(key);
-        if let Key::Owed(sequence) = key {
+        if let RequestKey::Owed(sequence) = key {
             self.drop_record(sequence);
-            self.settle(now, sequence);
+            self.queue_acknowledgement(now, sequence);
         }
     }
 
     /// Removes a request from the in-flight set. Returns its group and send time.
-    fn landed(&mut self, key: Key) -> Option<(&mut ServerGroup, Duration)> {
+    fn remove_in_flight(&mut self, key: RequestKey) -> Option<(&mut ServerGroup, Duration)> {
         let (group, sent_at) = self.under_way.remove(&key)?;
         let group = self.groups.get_mut(&group)?;
         group.under_way -= 1;

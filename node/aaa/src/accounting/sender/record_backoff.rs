@@ -2,7 +2,7 @@
 //!
 //! Such a record does not mean that the server is down, so other sessions' records continue. The record is retried
 //! separately with exponential backoff, blocks the later records of its own session meanwhile, and is dropped after
-//! [`LEFT_OUT_MAX`]. Time during which no server answers anything does not count towards that limit.
+//! [`IGNORED_RECORD_TIMEOUT`]. Time during which no server answers anything does not count towards that limit.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,18 +10,18 @@ use std::time::Duration;
 use holdfast_cluster::table::Owed;
 
 /// How long a record is retried while the servers ignore it but answer other records.
-pub const LEFT_OUT_MAX: Duration = Duration::from_secs(24 * 3_600);
+pub const IGNORED_RECORD_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
 
 /// Bounds of the exponential backoff between attempts.
 const WAIT_MIN: Duration = Duration::from_secs(1);
 const WAIT_MAX: Duration = Duration::from_secs(600);
 
 /// Number of failed attempts that triggers a warning. By then, random packet loss is unlikely.
-const ATTEMPTS_TOLD: u32 = 5;
+const ATTEMPTS_BEFORE_WARNING: u32 = 5;
 
 /// Backoff state of a record that the servers keep ignoring.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct LeftOut {
+pub(super) struct RecordBackoff {
     attempts: u32,
     wait: Duration,
     /// When the next attempt is due.
@@ -32,7 +32,7 @@ pub(super) struct LeftOut {
 
 /// A warning about a record that the servers keep ignoring.
 #[derive(Clone, Debug)]
-pub struct Notice {
+pub struct IgnoredRecordWarning {
     /// The ignored record.
     pub owed: Arc<Owed>,
     /// Name of the server group.
@@ -43,9 +43,9 @@ pub struct Notice {
     pub given_up: bool,
 }
 
-impl LeftOut {
+impl RecordBackoff {
     /// Returns the state after another failed attempt, which began at `sent_at`.
-    pub(super) fn after(before: Option<Self>, sent_at: Duration, now: Duration) -> Self {
+    pub(super) fn after_failure(before: Option<Self>, sent_at: Duration, now: Duration) -> Self {
         let (attempts, wait, lasted) = match before {
             None => (0, WAIT_MIN, Duration::ZERO),
             Some(before) => (
@@ -63,9 +63,9 @@ impl LeftOut {
     }
 
     /// Returns a warning if the record has just reached the warning threshold or must be abandoned.
-    pub(super) fn notice(&self, owed: &Arc<Owed>, group: &Arc<str>) -> Option<Notice> {
-        let given_up = self.lasted >= LEFT_OUT_MAX;
-        (given_up || self.attempts == ATTEMPTS_TOLD).then(|| Notice {
+    pub(super) fn notice(&self, owed: &Arc<Owed>, group: &Arc<str>) -> Option<IgnoredRecordWarning> {
+        let given_up = self.lasted >= IGNORED_RECORD_TIMEOUT;
+        (given_up || self.attempts == ATTEMPTS_BEFORE_WARNING).then(|| IgnoredRecordWarning {
             owed: owed.clone(),
             group: group.clone(),
             lasted: self.lasted,

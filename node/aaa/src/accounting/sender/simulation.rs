@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use holdfast_protocol::Group;
 use proptest::prelude::*;
 
-use super::tests::{interim, ms, owed, traffic, tunnel};
+use super::tests::{interim, ms, pending_record, traffic, tunnel};
 use super::*;
 
 const NODES: usize = 3;
@@ -60,21 +60,21 @@ struct Call {
     octets: u64,
 }
 
-struct Flight {
+struct InFlightRequest {
     node: usize,
-    key: Key,
+    key: RequestKey,
     request: Request,
 }
 
 #[derive(Default)]
-struct World {
+struct AccountingSimulation {
     now: Duration,
     nodes: Vec<Sender>,
     owners: [usize; 4],
     table: BTreeMap<u64, Arc<Owed>>,
     next: u64,
     calls: Vec<Call>,
-    flights: Vec<Flight>,
+    flights: Vec<InFlightRequest>,
     asked: VecDeque<(usize, Vec<u64>)>,
     /// The requests that the server received for each session, in order: kind, sequence number and byte
     /// count.
@@ -82,7 +82,7 @@ struct World {
     moved: bool,
 }
 
-impl World {
+impl AccountingSimulation {
     fn new() -> Self {
         Self {
             nodes: (0..NODES).map(|_| Sender::default()).collect(),
@@ -103,8 +103,8 @@ impl World {
         format!("{session}.{}", self.calls[usize::from(session)].life)
     }
 
-    fn owe(&mut self, session: u16, kind: AccountingKind) {
-        let record = owed(self.next, kind, &self.name(session), Self::tunnel_of(session));
+    fn queue_record(&mut self, session: u16, kind: AccountingKind) {
+        let record = pending_record(self.next, kind, &self.name(session), Self::tunnel_of(session));
         self.table.insert(self.next, record.clone());
         let owner = self.owner_of(session);
         self.nodes[owner].owe(self.now, &record, Some("isp"));
@@ -126,14 +126,14 @@ impl World {
                 if !call.is_open {
                     (call.is_open, call.octets) = (true, 0);
                     call.life += 1;
-                    self.owe(session, AccountingKind::Start);
+                    self.queue_record(session, AccountingKind::Start);
                 }
             }
             Step::Close(session) => {
                 let call = &mut self.calls[usize::from(session)];
                 if std::mem::take(&mut call.is_open) {
                     call.octets += 1;
-                    self.owe(session, AccountingKind::Stop);
+                    self.queue_record(session, AccountingKind::Stop);
                 }
             }
             Step::Interim(session) => {
@@ -151,7 +151,7 @@ impl World {
                 returns,
             } if !self.flights.is_empty() => {
                 let flight = self.flights.swap_remove(which % self.flights.len());
-                self.land(&flight, arrives, returns);
+                self.complete_request(&flight, arrives, returns);
             }
             Step::Deliver { .. } => {}
             Step::Move { group, to, dies } => self.move_group(group, to, dies),
@@ -194,7 +194,7 @@ impl World {
         }
     }
 
-    fn land(&mut self, flight: &Flight, arrives: bool, returns: bool) {
+    fn complete_request(&mut self, flight: &InFlightRequest, arrives: bool, returns: bool) {
         if arrives {
             let (name, what) = match &flight.request {
                 Request::Owed(owed, None) => (&owed.session, ('+', owed.sequence, 0)),
@@ -222,7 +222,9 @@ impl World {
         for (node, sender) in self.nodes.iter_mut().enumerate() {
             while let Some(command) = sender.poll_output(self.now) {
                 match command {
-                    Command::Send { key, request, .. } => self.flights.push(Flight { node, key, request }),
+                    Command::Send { key, request, .. } => {
+                        self.flights.push(InFlightRequest { node, key, request })
+                    }
                     Command::Acknowledge(sequences) => self.asked.push_back((node, sequences)),
                 }
             }
@@ -231,13 +233,13 @@ impl World {
     }
 
     /// Closes all sessions, and runs without loss until every record is delivered.
-    fn settle(&mut self) {
+    fn run_to_completion(&mut self) {
         for session in 0..SESSIONS {
             self.step(Step::Close(session));
         }
         for _ in 0..2_000 {
             while let Some(flight) = self.flights.pop() {
-                self.land(&flight, true, true);
+                self.complete_request(&flight, true, true);
             }
             self.step(Step::Acknowledge { accepted: true });
             self.step(Step::Pass(40_000));
@@ -281,20 +283,19 @@ impl World {
 
 proptest! {
     #[test]
-    fn the_server_hears_of_each_session_what_happened(steps in steps()) {
-        let mut world = World::new();
+    fn server_receives_consistent_records_for_every_session(steps in steps()) {
+        let mut world = AccountingSimulation::new();
         for step in steps {
             world.step(step);
         }
-        world.settle();
+        world.run_to_completion();
         world.check();
     }
 }
 
 #[test]
-fn the_groups_of_the_simulation_are_those_of_its_tunnels() {
-    assert!(
-        (0..SESSIONS)
-            .all(|session| { tunnel(World::tunnel_of(session)).group().index() == usize::from(session % 4) })
-    );
+fn simulated_tunnel_ids_map_to_the_expected_groups() {
+    assert!((0..SESSIONS).all(|session| {
+        tunnel(AccountingSimulation::tunnel_of(session)).group().index() == usize::from(session % 4)
+    }));
 }

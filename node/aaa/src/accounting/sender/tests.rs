@@ -21,7 +21,7 @@ pub(super) fn tunnel(id: u16) -> TunnelId {
     TunnelId::new(id).expect("not zero")
 }
 
-pub(super) fn owed(sequence: u64, kind: AccountingKind, name: &str, tunnel_id: u16) -> Arc<Owed> {
+pub(super) fn pending_record(sequence: u64, kind: AccountingKind, name: &str, tunnel_id: u16) -> Arc<Owed> {
     Arc::new(Owed {
         sequence,
         kind,
@@ -40,11 +40,11 @@ pub(super) fn owed(sequence: u64, kind: AccountingKind, name: &str, tunnel_id: u
 }
 
 fn start(sequence: u64, name: &str) -> Arc<Owed> {
-    owed(sequence, AccountingKind::Start, name, 0x0101)
+    pending_record(sequence, AccountingKind::Start, name, 0x0101)
 }
 
 fn stop(sequence: u64, name: &str) -> Arc<Owed> {
-    owed(sequence, AccountingKind::Stop, name, 0x0101)
+    pending_record(sequence, AccountingKind::Stop, name, 0x0101)
 }
 
 pub(super) fn traffic(input_octets: u64) -> Traffic {
@@ -65,7 +65,7 @@ pub(super) fn interim(name: &str, input_octets: u64) -> Interim {
 }
 
 /// Polls the sender, and returns the keys of the requests that it sends.
-fn sent(sender: &mut Sender, now: Duration) -> Vec<Key> {
+fn sent(sender: &mut Sender, now: Duration) -> Vec<RequestKey> {
     let commands = std::iter::from_fn(|| sender.poll_output(now));
     commands
         .filter_map(|command| match command {
@@ -90,8 +90,8 @@ fn a_start_is_sent_once_confirmed_and_acknowledged() {
     let mut sender = Sender::default();
     sender.owe(ms(0), &start(7, "a"), GROUP);
     sender.owe(ms(0), &start(7, "a"), GROUP);
-    assert_eq!(sent(&mut sender, ms(0)), [Key::Owed(7)]);
-    sender.answered(ms(5), Key::Owed(7));
+    assert_eq!(sent(&mut sender, ms(0)), [RequestKey::Owed(7)]);
+    sender.answered(ms(5), RequestKey::Owed(7));
     assert!(acknowledges(&mut sender, ms(5)).is_empty(), "others may join");
     assert_eq!(sender.poll_timeout(), Some(ms(205)));
     assert_eq!(acknowledges(&mut sender, ms(205)), [7]);
@@ -107,7 +107,7 @@ fn a_start_is_sent_once_confirmed_and_acknowledged() {
 }
 
 #[test]
-fn without_servers_a_record_is_settled() {
+fn record_without_server_group_is_acknowledged_unsent() {
     let mut sender = Sender::default();
     sender.owe(ms(0), &start(7, "a"), None);
     sender.owe(ms(0), &stop(8, "a"), None);
@@ -115,7 +115,7 @@ fn without_servers_a_record_is_settled() {
 }
 
 #[test]
-fn acknowledgements_wait_for_the_verdicts_on_earlier_ones() {
+fn outstanding_table_acknowledgements_are_limited() {
     let (mut sender, last) = (Sender::default(), ACKNOWLEDGING_MAX as u64);
     (0..=last).for_each(|sequence| sender.owe(ms(0), &start(sequence, "a"), None));
     let asked = acknowledges(&mut sender, ms(900));
@@ -125,13 +125,13 @@ fn acknowledgements_wait_for_the_verdicts_on_earlier_ones() {
 }
 
 #[test]
-fn a_stop_waits_for_its_start_and_for_its_traffic() {
+fn stop_waits_for_its_start_and_its_final_counters() {
     let mut sender = Sender::default();
     sender.owe(ms(0), &start(7, "a"), GROUP);
     sender.owe(ms(0), &stop(8, "a"), GROUP);
-    assert_eq!(sent(&mut sender, ms(0)), [Key::Owed(7)]);
+    assert_eq!(sent(&mut sender, ms(0)), [RequestKey::Owed(7)]);
     assert!(sender.wants_traffic(8) && !sender.wants_traffic(7));
-    sender.answered(ms(1), Key::Owed(7));
+    sender.answered(ms(1), RequestKey::Owed(7));
     assert!(sent(&mut sender, ms(1)).is_empty(), "its traffic is not known");
     sender.finalize(8, traffic(1));
     sender.finalize(8, traffic(2));
@@ -150,18 +150,18 @@ fn a_stop_waits_for_its_start_and_for_its_traffic() {
 }
 
 #[test]
-fn a_stop_with_traffic_waits_for_its_start_all_the_same() {
+fn stop_with_final_counters_still_waits_for_its_start() {
     let mut sender = Sender::default();
     sender.owe(ms(0), &start(7, "a"), GROUP);
     sender.owe(ms(0), &stop(8, "a"), GROUP);
     sender.finalize(8, traffic(1));
-    assert_eq!(sent(&mut sender, ms(0)), [Key::Owed(7)]);
-    sender.answered(ms(1), Key::Owed(7));
-    assert_eq!(sent(&mut sender, ms(1)), [Key::Owed(8)]);
+    assert_eq!(sent(&mut sender, ms(0)), [RequestKey::Owed(7)]);
+    sender.answered(ms(1), RequestKey::Owed(7));
+    assert_eq!(sent(&mut sender, ms(1)), [RequestKey::Owed(8)]);
 }
 
 #[test]
-fn no_more_than_a_window_is_under_way() {
+fn requests_in_flight_are_limited_per_server_group() {
     let mut sender = Sender::default();
     for sequence in 0..100 {
         sender.owe(ms(0), &start(sequence, &sequence.to_string()), GROUP);
@@ -170,15 +170,15 @@ fn no_more_than_a_window_is_under_way() {
     let first = sent(&mut sender, ms(0));
     assert_eq!(first.len(), WINDOW + 1, "each group has its own");
     assert!(
-        first.contains(&Key::Owed(0)) && first.contains(&Key::Owed(100)),
+        first.contains(&RequestKey::Owed(0)) && first.contains(&RequestKey::Owed(100)),
         "the oldest first"
     );
-    sender.answered(ms(1), Key::Owed(3));
-    assert_eq!(sent(&mut sender, ms(1)), [Key::Owed(WINDOW as u64)]);
+    sender.answered(ms(1), RequestKey::Owed(3));
+    assert_eq!(sent(&mut sender, ms(1)), [RequestKey::Owed(WINDOW as u64)]);
 }
 
 #[test]
-fn s_160_a_dead_server_is_asked_ever_more_seldom_and_for_ever() {
+fn s_160_dead_server_is_retried_forever_with_exponential_backoff() {
     let mut sender = Sender::default();
     for sequence in 0..100 {
         sender.owe(ms(0), &start(sequence, &sequence.to_string()), GROUP);
@@ -192,8 +192,8 @@ fn s_160_a_dead_server_is_asked_ever_more_seldom_and_for_ever() {
         let at = sender.poll_timeout().expect("it never gives up");
         waits.push(at - now);
         now = at;
-        assert_eq!(sent(&mut sender, now), [Key::Owed(0)], "one, the oldest");
-        sender.unanswered(now, Key::Owed(0));
+        assert_eq!(sent(&mut sender, now), [RequestKey::Owed(0)], "one, the oldest");
+        sender.unanswered(now, RequestKey::Owed(0));
     }
     assert_eq!(
         (waits[0], waits[1], waits[2]),
@@ -205,23 +205,23 @@ fn s_160_a_dead_server_is_asked_ever_more_seldom_and_for_ever() {
     assert!(now > Duration::from_secs(24 * 3_600), "a day");
 
     now = sender.poll_timeout().expect("still");
-    assert_eq!(sent(&mut sender, now), [Key::Owed(0)]);
-    sender.answered(now, Key::Owed(0));
+    assert_eq!(sent(&mut sender, now), [RequestKey::Owed(0)]);
+    sender.answered(now, RequestKey::Owed(0));
     assert_eq!(sent(&mut sender, now).len(), WINDOW, "it is back");
 }
 
 #[test]
-fn a_silent_group_holds_no_other_up() {
+fn unresponsive_group_does_not_block_other_groups() {
     let mut sender = Sender::default();
     sender.owe(ms(0), &start(1, "a"), GROUP);
-    assert_eq!(sent(&mut sender, ms(0)), [Key::Owed(1)]);
-    sender.unanswered(ms(1), Key::Owed(1));
+    assert_eq!(sent(&mut sender, ms(0)), [RequestKey::Owed(1)]);
+    sender.unanswered(ms(1), RequestKey::Owed(1));
     sender.owe(ms(2), &start(2, "b"), Some("other"));
-    assert_eq!(sent(&mut sender, ms(2)), [Key::Owed(2)]);
+    assert_eq!(sent(&mut sender, ms(2)), [RequestKey::Owed(2)]);
 }
 
 #[test]
-fn an_interim_is_dropped_rather_than_late() {
+fn interim_is_dropped_instead_of_being_sent_late() {
     let mut sender = Sender::default();
     sender.interim("isp", interim("a", 1));
     sender.interim("isp", interim("a", 2));
@@ -267,17 +267,17 @@ fn cancelled_and_discarded_requests_block_nothing() {
     let update = sent(&mut sender, ms(0))[0];
     sender.owe(ms(1), &stop(9, "a"), GROUP);
     sender.finalize(9, traffic(2));
-    for key in [update, Key::Owed(9)] {
+    for key in [update, RequestKey::Owed(9)] {
         sender.cancelled(key);
-        assert_eq!(sent(&mut sender, ms(2)), [Key::Owed(9)]);
+        assert_eq!(sent(&mut sender, ms(2)), [RequestKey::Owed(9)]);
     }
-    sender.discarded(ms(3), Key::Owed(9));
+    sender.discarded(ms(3), RequestKey::Owed(9));
     assert_eq!(acknowledges(&mut sender, ms(203)), [9]);
     assert_eq!(sender.take_tally().delivered, 0);
 }
 
 #[test]
-fn of_a_session_one_request_is_under_way() {
+fn session_has_at_most_one_request_in_flight() {
     let mut sender = Sender::default();
     sender.interim("isp", interim("a", 1));
     let keys = sent(&mut sender, ms(0));
@@ -289,9 +289,9 @@ fn of_a_session_one_request_is_under_way() {
         "the server would see the interim after the Stop"
     );
     sender.answered(ms(2), keys[0]);
-    assert_eq!(sent(&mut sender, ms(2)), [Key::Owed(9)]);
+    assert_eq!(sent(&mut sender, ms(2)), [RequestKey::Owed(9)]);
     sender.interim("isp", interim("a", 1));
-    sender.answered(ms(3), Key::Owed(9));
+    sender.answered(ms(3), RequestKey::Owed(9));
     assert!(
         acknowledges(&mut sender, ms(203)) == [9],
         "the interim after the Stop is none"
@@ -299,52 +299,56 @@ fn of_a_session_one_request_is_under_way() {
 }
 
 #[test]
-fn an_interim_that_waits_gives_way_to_the_stop() {
+fn stop_replaces_a_queued_interim() {
     let mut sender = Sender::default();
     sender.interim("isp", interim("a", 1));
     sender.owe(ms(1), &stop(9, "a"), GROUP);
     assert!(sent(&mut sender, ms(1)).is_empty());
     sender.finalize(9, traffic(2));
-    assert_eq!(sent(&mut sender, ms(1)), [Key::Owed(9)]);
+    assert_eq!(sent(&mut sender, ms(1)), [RequestKey::Owed(9)]);
 }
 
 #[test]
-fn another_owner_has_the_rest() {
+fn records_of_moved_tunnels_are_left_to_the_new_owner() {
     let mut sender = Sender::default();
     sender.owe(ms(0), &start(1, "a"), GROUP);
-    sender.owe(ms(0), &owed(2, AccountingKind::Start, "b", 0x0201), GROUP);
+    sender.owe(
+        ms(0),
+        &pending_record(2, AccountingKind::Start, "b", 0x0201),
+        GROUP,
+    );
     assert_eq!(sent(&mut sender, ms(0)).len(), 2);
     sender.retain(|tunnel| tunnel.group() == Group::new(1));
     assert_eq!(sender.waiting(), 1);
-    sender.unanswered(ms(1), Key::Owed(2));
-    sender.answered(ms(2), Key::Owed(1));
+    sender.unanswered(ms(1), RequestKey::Owed(2));
+    sender.answered(ms(2), RequestKey::Owed(1));
     assert_eq!(acknowledges(&mut sender, ms(202)), [1]);
     // The tunnel moves away and returns while its request is in flight.
     sender.owe(ms(300), &start(3, "c"), GROUP);
-    assert_eq!(sent(&mut sender, ms(300)), [Key::Owed(3)]);
+    assert_eq!(sent(&mut sender, ms(300)), [RequestKey::Owed(3)]);
     sender.retain(|_| false);
     sender.owe(ms(301), &start(3, "c"), GROUP);
     assert!(sent(&mut sender, ms(301)).is_empty());
-    sender.answered(ms(302), Key::Owed(3));
+    sender.answered(ms(302), RequestKey::Owed(3));
     assert_eq!(acknowledges(&mut sender, ms(502)), [3]);
 }
 
 #[test]
-fn what_the_table_dropped_at_its_bound_is_forgotten() {
+fn records_evicted_from_the_table_are_not_sent() {
     let mut sender = Sender::default();
     for sequence in 0..3 {
         sender.owe(ms(0), &start(sequence, &sequence.to_string()), GROUP);
     }
     sender.forget_before(2);
-    assert_eq!(sent(&mut sender, ms(0)), [Key::Owed(2)]);
+    assert_eq!(sent(&mut sender, ms(0)), [RequestKey::Owed(2)]);
 }
 
 #[test]
-fn a_cluster_that_begins_says_so_before_its_first_session() {
+fn accounting_on_is_sent_only_before_the_first_session() {
     let mut sender = Sender::default();
     sender.announce("isp", 5);
     let keys = sent(&mut sender, ms(0));
-    assert!(matches!(keys[..], [Key::On(_)]));
+    assert!(matches!(keys[..], [RequestKey::On(_)]));
     sender.unanswered(ms(10), keys[0]);
     assert_eq!(sent(&mut sender, ms(1_010)), keys, "again");
     sender.interim("isp", interim("a", 1));
@@ -355,14 +359,14 @@ fn a_cluster_that_begins_says_so_before_its_first_session() {
     sender.owe(ms(2_000), &start(1, "a"), GROUP);
     assert_eq!(
         sent(&mut sender, ms(2_000)),
-        [Key::Owed(1)],
+        [RequestKey::Owed(1)],
         "it would end this session at the server"
     );
     assert_eq!(sender.take_tally().on_given_up, 1);
 }
 
 #[test]
-fn many_records_are_acknowledged_in_parts() {
+fn many_records_are_acknowledged_in_batches() {
     let mut sender = Sender::default();
     for sequence in 0..2_500 {
         sender.owe(ms(0), &start(sequence, "x"), None);
@@ -377,11 +381,11 @@ fn many_records_are_acknowledged_in_parts() {
 }
 
 /// Sends records 1 and `other` at `now`. The server answers `other`, and record 1 times out.
-fn leave_out(sender: &mut Sender, now: Duration, other: u64) {
+fn ignore_record_1(sender: &mut Sender, now: Duration, other: u64) {
     sender.owe(now, &start(other, "other"), GROUP);
-    assert_eq!(sent(sender, now), [Key::Owed(1), Key::Owed(other)]);
-    sender.answered(now + ms(1), Key::Owed(other));
-    sender.unanswered(now + ms(30_000), Key::Owed(1));
+    assert_eq!(sent(sender, now), [RequestKey::Owed(1), RequestKey::Owed(other)]);
+    sender.answered(now + ms(1), RequestKey::Owed(other));
+    sender.unanswered(now + ms(30_000), RequestKey::Owed(1));
     while sender.owed(1).is_some()
         && let Some(command) = sender.poll_output(now + ms(30_000))
     {
@@ -393,30 +397,30 @@ fn leave_out(sender: &mut Sender, now: Duration, other: u64) {
 }
 
 #[test]
-fn a_record_that_a_living_server_drops_holds_up_its_own_session_alone() {
+fn record_ignored_by_a_live_server_blocks_only_its_own_session() {
     let mut sender = Sender::default();
     sender.owe(ms(0), &start(1, "a"), GROUP);
     sender.owe(ms(0), &stop(2, "a"), GROUP);
     sender.finalize(2, traffic(1));
-    leave_out(&mut sender, ms(0), 10);
+    ignore_record_1(&mut sender, ms(0), 10);
     assert_eq!(sender.silent().count(), 0);
     sender.owe(ms(30_001), &start(11, "b"), GROUP);
-    assert_eq!(sent(&mut sender, ms(30_001)), [Key::Owed(11)]);
-    sender.answered(ms(30_002), Key::Owed(11));
+    assert_eq!(sent(&mut sender, ms(30_001)), [RequestKey::Owed(11)]);
+    sender.answered(ms(30_002), RequestKey::Owed(11));
     assert_eq!(sender.poll_timeout(), Some(ms(30_202)), "to acknowledge");
     sender.poll_output(ms(30_202));
     assert_eq!(sender.poll_timeout(), Some(ms(31_000)));
     // The backoff grows, and a later attempt can still succeed.
-    leave_out(&mut sender, ms(31_000), 12);
+    ignore_record_1(&mut sender, ms(31_000), 12);
     assert_eq!(sender.poll_timeout(), Some(ms(63_000)));
-    assert_eq!(sent(&mut sender, ms(63_000)), [Key::Owed(1)]);
-    sender.answered(ms(63_001), Key::Owed(1));
-    assert_eq!(sent(&mut sender, ms(63_001)), [Key::Owed(2)]);
+    assert_eq!(sent(&mut sender, ms(63_000)), [RequestKey::Owed(1)]);
+    sender.answered(ms(63_001), RequestKey::Owed(1));
+    assert_eq!(sent(&mut sender, ms(63_001)), [RequestKey::Owed(2)]);
     assert!(sender.take_notices().is_empty());
 }
 
 #[test]
-fn a_record_that_a_living_server_drops_is_given_up_after_a_day() {
+fn record_ignored_by_a_live_server_is_abandoned_after_a_day() {
     let mut sender = Sender::default();
     sender.owe(ms(0), &start(1, "a"), GROUP);
     sender.owe(ms(0), &stop(2, "a"), GROUP);
@@ -424,7 +428,7 @@ fn a_record_that_a_living_server_drops_is_given_up_after_a_day() {
     let (mut now, mut attempts) = (ms(0), 0);
     loop {
         attempts += 1;
-        leave_out(&mut sender, now, 10 + attempts);
+        ignore_record_1(&mut sender, now, 10 + attempts);
         if sender.owed(1).is_none() {
             break;
         }
@@ -432,7 +436,7 @@ fn a_record_that_a_living_server_drops_is_given_up_after_a_day() {
     }
     now += ms(30_000);
     assert!(
-        now >= LEFT_OUT_MAX && now < LEFT_OUT_MAX + ms(1_300_000),
+        now >= IGNORED_RECORD_TIMEOUT && now < IGNORED_RECORD_TIMEOUT + ms(1_300_000),
         "{now:?}"
     );
     let notices = sender.take_notices();
@@ -443,7 +447,8 @@ fn a_record_that_a_living_server_drops_is_given_up_after_a_day() {
     let [
         Command::Acknowledge(sequences),
         Command::Send {
-            key: Key::Owed(2), ..
+            key: RequestKey::Owed(2),
+            ..
         },
     ] = &commands[..]
     else {
@@ -454,14 +459,14 @@ fn a_record_that_a_living_server_drops_is_given_up_after_a_day() {
 
 /// The one-day limit does not run while the server is completely unresponsive.
 #[test]
-fn a_dead_server_loses_nothing() {
+fn no_record_is_abandoned_while_the_server_is_down() {
     let mut sender = Sender::default();
     sender.owe(ms(0), &start(1, "a"), GROUP);
-    leave_out(&mut sender, ms(0), 10);
+    ignore_record_1(&mut sender, ms(0), 10);
     let mut now = sender.poll_timeout().expect("it is tried again");
-    while now < LEFT_OUT_MAX * 7 {
-        assert_eq!(sent(&mut sender, now), [Key::Owed(1)]);
-        sender.unanswered(now + ms(30_000), Key::Owed(1));
+    while now < IGNORED_RECORD_TIMEOUT * 7 {
+        assert_eq!(sent(&mut sender, now), [RequestKey::Owed(1)]);
+        sender.unanswered(now + ms(30_000), RequestKey::Owed(1));
         now = sender.poll_timeout().expect("it is tried again");
     }
     assert!(sender.owed(1).is_some() && sender.take_notices().is_empty());

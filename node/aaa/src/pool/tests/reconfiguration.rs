@@ -2,12 +2,12 @@
 
 use super::*;
 
-fn reserve_from(pools: &mut Pools, pool: Option<&str>, user: &str) -> Result<Ipv4Addr, PickError> {
-    pools.reserve(T(0), pool, user, SEAT)
+fn reserve_from(pools: &mut Pools, pool: Option<&str>, user: &str) -> Result<Ipv4Addr, AllocationError> {
+    pools.reserve(T(0), pool, user, STANDALONE_REQUEST)
 }
 
 #[test]
-fn a_drained_pool_gives_nothing_new_and_takes_nothing_away() {
+fn draining_pool_keeps_existing_addresses_and_assigns_no_new_ones() {
     let configs = |drain| {
         let first = PoolConfig {
             drain,
@@ -26,7 +26,7 @@ fn a_drained_pool_gives_nothing_new_and_takes_nothing_away() {
     pools.release(T(1), 0, bob, key(2));
     assert_eq!(
         reserve_from(&mut pools, Some("p"), "bob"),
-        Err(PickError::Draining("p".to_owned())),
+        Err(AllocationError::Draining("p".to_owned())),
         "not even the one that was his"
     );
     let elsewhere = reserve_from(&mut pools, None, "bob").expect("the next pool");
@@ -45,7 +45,7 @@ fn a_drained_pool_gives_nothing_new_and_takes_nothing_away() {
 }
 
 #[test]
-fn where_all_is_drained_that_is_said() {
+fn allocation_fails_if_all_pools_are_draining() {
     let drained = PoolConfig {
         drain: true,
         ..pool("p", &["10.0.0.0/29"], "10.0.0.1")
@@ -53,12 +53,12 @@ fn where_all_is_drained_that_is_said() {
     let mut pools = Pools::new(&[drained], &[]);
     assert_eq!(
         reserve_from(&mut pools, None, "ada"),
-        Err(PickError::Draining("p".to_owned()))
+        Err(AllocationError::Draining("p".to_owned()))
     );
 }
 
 #[test]
-fn what_lies_in_a_removed_prefix_is_kept_reported_and_never_given_again() {
+fn addresses_of_a_removed_prefix_are_kept_but_not_reassigned() {
     let wide = pool("p", &["10.0.0.0/29", "10.5.0.0/31"], "10.0.0.1");
     let mut pools = Pools::new(std::slice::from_ref(&wide), &[]);
     for (user, session) in [("a", 1), ("b", 2)] {
@@ -77,7 +77,12 @@ fn what_lies_in_a_removed_prefix_is_kept_reported_and_never_given_again() {
     let again: BTreeSet<_> = (0..5)
         .map(|user| {
             pools
-                .reserve(T(100), None, if user == 0 { "a" } else { "c" }, SEAT)
+                .reserve(
+                    T(100),
+                    None,
+                    if user == 0 { "a" } else { "c" },
+                    STANDALONE_REQUEST,
+                )
                 .expect("free")
         })
         .collect();
@@ -98,7 +103,7 @@ fn what_lies_in_a_removed_prefix_is_kept_reported_and_never_given_again() {
 /// S-153: an address in use either stays with its session, or moves to the new session once the session table
 /// accepts that.
 #[test]
-fn s_153_who_gives_way_is_the_policys_choice() {
+fn s_153_address_conflict_policy_decides_which_session_wins() {
     use AddressConflict::{Refuse, Replace, ReplaceSameUser};
     let at = address("203.0.113.7");
     for (conflict, user, session, gets) in [
@@ -113,9 +118,9 @@ fn s_153_who_gives_way_is_the_policys_choice() {
         (Refuse, "ada", 1, true),
         (Refuse, "Ada", 1, true),
     ] {
-        let mut pools = five();
+        let mut pools = five_address_pool();
         pools.confirm(at, "ada", key(1));
-        let claim = Claim {
+        let claim = FixedAddressClaim {
             user,
             session: key(session),
             conflict,
@@ -129,7 +134,7 @@ fn s_153_who_gives_way_is_the_policys_choice() {
 }
 
 #[test]
-fn addresses_that_end_in_0_or_255_go_last_or_never() {
+fn addresses_ending_in_0_or_255_are_assigned_last_or_skipped() {
     let config = |skip_0_and_255| PoolConfig {
         skip_0_and_255,
         ..pool("p", &["10.0.0.0/23"], "10.0.0.1")
@@ -161,7 +166,7 @@ fn addresses_that_end_in_0_or_255_go_last_or_never() {
 }
 
 #[test]
-fn who_had_an_odd_address_has_it_again_if_it_is_the_only_one() {
+fn previous_address_ending_in_0_is_reused_if_no_other_is_free() {
     let mut pools = Pools::new(&[pool("p", &["10.0.0.0/31"], "10.9.0.1")], &[]);
     pools.confirm(address("10.0.0.1"), "bob", key(1));
     pools.confirm(address("10.0.0.0"), "ada", key(2));
@@ -174,7 +179,7 @@ fn who_had_an_odd_address_has_it_again_if_it_is_the_only_one() {
 }
 
 #[test]
-fn a_reserved_pool_is_used_only_by_name_or_when_the_one_before_it_is_full() {
+fn non_default_pool_is_used_only_by_name_or_as_overflow() {
     let config = |name, prefix, default, next: &str| PoolConfig {
         default,
         next: Some(next.to_owned()),
@@ -189,7 +194,7 @@ fn a_reserved_pool_is_used_only_by_name_or_when_the_one_before_it_is_full() {
     assert_eq!(reserve_from(&mut pools, None, "bob"), Ok(address("10.1.0.7")));
     let full = reserve_from(&mut pools, None, "eve");
     assert!(
-        matches!(&full, Err(PickError::Exhausted { pool, .. }) if pool == "p"),
+        matches!(&full, Err(AllocationError::Exhausted { pool, .. }) if pool == "p"),
         "{full:?}"
     );
 }

@@ -10,11 +10,11 @@ use std::time::Duration;
 use super::identifiers::SOCKETS_MAX;
 
 /// Window size for a server whose speed is not known yet.
-pub const AT_FIRST: usize = 256;
+pub const INITIAL_WINDOW: usize = 256;
 /// A reply is fast if it takes less than the retransmission timeout divided by this value.
-const QUICK: u32 = 8;
+const FAST_REPLY_DIVISOR: u32 = 8;
 /// The total number of identifiers on all sockets.
-const MOST: usize = SOCKETS_MAX as usize * 256;
+const MAX_WINDOW: usize = SOCKETS_MAX as usize * 256;
 
 /// The congestion window of one server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub struct Window {
 impl Default for Window {
     fn default() -> Self {
         Self {
-            size: AT_FIRST,
+            size: INITIAL_WINDOW,
             used: 0,
         }
     }
@@ -52,14 +52,14 @@ impl Window {
     /// Grows the window if it is full and the reply was fast. `wait` is the reply's latency, and `timeout` is
     /// the retransmission timeout.
     pub fn on_answer(&mut self, wait: Duration, timeout: Duration) {
-        if !self.has_room() && wait < timeout / QUICK {
-            self.size = (self.size + 1).min(MOST);
+        if !self.has_room() && wait < timeout / FAST_REPLY_DIVISOR {
+            self.size = (self.size + 1).min(MAX_WINDOW);
         }
     }
 
     /// Resets the window after a timeout.
     pub fn on_silence(&mut self) {
-        self.size = AT_FIRST;
+        self.size = INITIAL_WINDOW;
     }
 }
 
@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_grows_for_a_quick_server_that_is_given_all_it_may_have() {
+    fn full_window_grows_on_fast_replies_and_resets_on_timeout() {
         let (quick, slow, timeout) = (
             Duration::from_millis(5),
             Duration::from_secs(1),
@@ -76,19 +76,19 @@ mod tests {
         );
         let mut window = Window::default();
         window.on_answer(quick, timeout);
-        assert_eq!(window.size, AT_FIRST, "it is not full");
-        (0..AT_FIRST).for_each(|_| window.take());
+        assert_eq!(window.size, INITIAL_WINDOW, "it is not full");
+        (0..INITIAL_WINDOW).for_each(|_| window.take());
         assert!(!window.has_room());
         window.on_answer(slow, timeout);
         assert!(!window.has_room(), "it has enough to do");
         window.on_answer(quick, timeout);
         assert!(window.has_room());
-        for _ in 0..2 * MOST {
+        for _ in 0..2 * MAX_WINDOW {
             window.take();
             window.on_answer(quick, timeout);
         }
-        assert_eq!(window.size, MOST);
+        assert_eq!(window.size, MAX_WINDOW);
         window.on_silence();
-        assert_eq!(window.size, AT_FIRST);
+        assert_eq!(window.size, INITIAL_WINDOW);
     }
 }

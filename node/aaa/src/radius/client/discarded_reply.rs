@@ -4,19 +4,19 @@
 use std::fmt;
 use std::net::SocketAddr;
 
-use super::super::Unverified;
+use super::super::VerifyError;
 
 /// Which server's reply was discarded, and why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Discarded {
+pub struct DiscardedReply {
     /// The address that the reply came from.
     pub server: SocketAddr,
     /// The check that it failed.
-    pub why: Unverified,
+    pub why: VerifyError,
 }
 
 /// The call history stores this sentence, and `support::words` picks the remedy by its wording.
-impl fmt::Display for Discarded {
+impl fmt::Display for DiscardedReply {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -24,9 +24,9 @@ impl fmt::Display for Discarded {
             self.server
         )?;
         match self.why {
-            Unverified::MessageAuthenticatorMissing => f.write_str("unsigned (no Message-Authenticator)"),
-            Unverified::MessageAuthenticator => f.write_str("wrongly signed (bad Message-Authenticator)"),
-            Unverified::Authenticator => f.write_str("wrongly signed (bad Response Authenticator)"),
+            VerifyError::MessageAuthenticatorMissing => f.write_str("unsigned (no Message-Authenticator)"),
+            VerifyError::MessageAuthenticator => f.write_str("wrongly signed (bad Message-Authenticator)"),
+            VerifyError::Authenticator => f.write_str("wrongly signed (bad Response Authenticator)"),
             why => write!(f, "invalid ({why})"),
         }
     }

@@ -7,11 +7,11 @@ use std::time::Duration;
 use holdfast_config::Requirement;
 
 use super::congestion_window::Window;
-use super::fair_queue::Turns;
+use super::fair_queue::FairQueue;
 use super::health::{Event, Health};
-use super::identifiers::{Slot, Slots};
+use super::identifiers::{IdentifierPool, Slot};
 use super::settings::{EndpointSettings, Purpose};
-use crate::radius::{Code, Packet, Unverified, authenticator, verify_reply};
+use crate::radius::{Code, Packet, VerifyError, authenticator, verify_reply};
 
 /// Identifies an endpoint to the socket layer. IDs are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -19,7 +19,7 @@ pub struct EndpointId(pub u32);
 
 /// The kind of packet that a RADIUS identifier is allocated to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Use {
+pub(super) enum IdentifierUse {
     /// A request, identified by its token.
     Exchange(u64),
     Probe,
@@ -30,8 +30,8 @@ pub(super) enum Use {
 
 /// A sent packet that awaits its reply.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Open {
-    pub(super) by: Use,
+pub(super) struct OutstandingPacket {
+    pub(super) by: IdentifierUse,
     /// The Request Authenticator, which is needed to verify the reply.
     pub(super) authenticator: [u8; 16],
     pub(super) sent_at: Duration,
@@ -39,7 +39,7 @@ pub(super) struct Open {
 
 /// Packet counters of one server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counts {
+pub struct ServerCounters {
     /// First transmissions.
     pub sent: u64,
     /// Retransmissions.
@@ -65,9 +65,9 @@ pub struct Counts {
 pub(super) struct Endpoint {
     pub(super) settings: EndpointSettings,
     pub(super) health: Health,
-    pub(super) counts: Counts,
-    pub(super) open: BTreeMap<Slot, Open>,
-    slots: Slots,
+    pub(super) counts: ServerCounters,
+    pub(super) open: BTreeMap<Slot, OutstandingPacket>,
+    slots: IdentifierPool,
     heard_at: Option<Duration>,
     /// When the last new request was sent to the server.
     pub(super) asked_at: Duration,
@@ -75,7 +75,7 @@ pub(super) struct Endpoint {
     /// Whether the server has ever signed a reply with Message-Authenticator.
     signs: bool,
     /// The server's last reply, if it failed verification.
-    pub(super) discarded: Option<super::Discarded>,
+    pub(super) discarded: Option<super::DiscardedReply>,
     /// The outstanding Status-Server probe for dead server detection.
     pub(super) probe: Option<Slot>,
     pub(super) probe_at: Option<Duration>,
@@ -86,7 +86,7 @@ pub(super) struct Endpoint {
     pub(super) checks: VecDeque<Slot>,
     pub(super) window: Window,
     /// Tokens of the requests that are queued until the server has capacity.
-    pub(super) waiting: Turns,
+    pub(super) waiting: FairQueue,
     /// Number of requests sent, used for round-robin among servers of equal priority.
     pub(super) turns: u64,
 }
@@ -96,9 +96,9 @@ impl Endpoint {
         Self {
             settings,
             health: Health::Alive,
-            counts: Counts::default(),
+            counts: ServerCounters::default(),
             open: BTreeMap::new(),
-            slots: Slots::default(),
+            slots: IdentifierPool::default(),
             heard_at: None,
             asked_at: Duration::ZERO,
             silent: 0,
@@ -110,13 +110,13 @@ impl Endpoint {
             watch_at: None,
             checks: VecDeque::new(),
             window: Window::default(),
-            waiting: Turns::default(),
+            waiting: FairQueue::default(),
             turns: 0,
         }
     }
 
     /// Returns whether another request may be sent to the server.
-    pub(super) fn has_room(&self) -> bool {
+    pub(super) fn has_capacity(&self) -> bool {
         self.window.has_room() && self.slots.has_free()
     }
 
@@ -133,7 +133,7 @@ impl Endpoint {
     }
 
     /// Abandons all but the newest `count` checks.
-    pub(super) fn keep_checks(&mut self, count: usize) {
+    pub(super) fn trim_checks(&mut self, count: usize) {
         while self.checks.len() > count
             && let Some(slot) = self.checks.pop_front()
         {
@@ -145,18 +145,18 @@ impl Endpoint {
     pub(super) fn token_of(&self, socket: u16, octets: &[u8]) -> Option<u64> {
         let id = *octets.get(1)?;
         match self.open.get(&Slot { socket, id })?.by {
-            Use::Exchange(token) => Some(token),
-            Use::Probe | Use::StatusCheck | Use::LoginCheck => None,
+            IdentifierUse::Exchange(token) => Some(token),
+            IdentifierUse::Probe | IdentifierUse::StatusCheck | IdentifierUse::LoginCheck => None,
         }
     }
 
     /// Frees an identifier for which no packet was sent.
-    pub(super) fn give_back(&mut self, slot: Slot) {
+    pub(super) fn free_unused_slot(&mut self, slot: Slot) {
         self.slots.give_back(slot);
     }
 
     /// Updates the server's health. Returns the previous state if the variant has changed.
-    pub(super) fn note(&mut self, event: Event, now: Duration) -> Option<Health> {
+    pub(super) fn update_health(&mut self, event: Event, now: Duration) -> Option<Health> {
         let dead_time = match self.settings.status_interval {
             Some(_) => None,
             None => Some(self.settings.dead_time),
@@ -172,14 +172,14 @@ impl Endpoint {
         self.counts.timeouts += 1;
         self.window.on_silence();
         let sent_at = self.open.get(&slot).map(|open| open.sent_at);
-        if !sent_at.is_some_and(|at| self.heard_since(at)) {
+        if !sent_at.is_some_and(|at| self.has_replied_since(at)) {
             self.silent += 1;
         }
         Event::TimedOut { silent: self.silent }
     }
 
     /// Returns whether the server has sent a valid reply since `then`.
-    pub(super) fn heard_since(&self, then: Duration) -> bool {
+    pub(super) fn has_replied_since(&self, then: Duration) -> bool {
         self.heard_at.is_some_and(|at| at >= then)
     }
 
@@ -189,7 +189,7 @@ impl Endpoint {
         now: Duration,
         socket: u16,
         octets: &'a [u8],
-    ) -> Result<Option<(Slot, Open, Packet<'a>)>, Unverified> {
+    ) -> Result<Option<(Slot, OutstandingPacket, Packet<'a>)>, VerifyError> {
         let slot = Slot {
             socket,
             id: octets.get(1).copied().unwrap_or_default(),
@@ -198,8 +198,8 @@ impl Endpoint {
             self.counts.unknown += 1;
             return Ok(None);
         };
-        let probe = open.by == Use::Probe;
-        let is_check = matches!(open.by, Use::StatusCheck | Use::LoginCheck);
+        let probe = open.by == IdentifierUse::Probe;
+        let is_check = matches!(open.by, IdentifierUse::StatusCheck | IdentifierUse::LoginCheck);
         let required = match self.settings.message_authenticator {
             // Accounting packets are signed by their authenticator, and the reply to a probe grants no
             // access.
@@ -215,9 +215,9 @@ impl Endpoint {
             required,
         );
         let verified = verified.and_then(|packet| {
-            match is_check || is_answer(packet.code(), self.settings.purpose, probe) {
+            match is_check || is_valid_reply_code(packet.code(), self.settings.purpose, probe) {
                 true => Ok(packet),
-                false => Err(Unverified::Code(packet.code().0)),
+                false => Err(VerifyError::Code(packet.code().0)),
             }
         });
         let packet = verified.inspect_err(|_| self.counts.unverified += 1)?;
@@ -243,7 +243,7 @@ impl Endpoint {
 
 /// Returns whether `code` is a valid reply for this purpose. A probe may get either an Access-Accept or an
 /// Accounting-Response (RFC 5997 §3).
-fn is_answer(code: Code, purpose: Purpose, probe: bool) -> bool {
+fn is_valid_reply_code(code: Code, purpose: Purpose, probe: bool) -> bool {
     match purpose {
         _ if probe => matches!(code, Code::ACCESS_ACCEPT | Code::ACCOUNTING_RESPONSE),
         Purpose::Access => matches!(

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use holdfast_config::Transport;
 
-use super::endpoint::{Endpoint, EndpointId, Open, Use};
+use super::endpoint::{Endpoint, EndpointId, IdentifierUse, OutstandingPacket};
 use super::health::{Event, Health};
 use super::identifiers::Slot;
-use super::{Ask, Client, Discarded, LONGEST_WAIT, Output, Random, Timer};
+use super::{Client, DiscardedReply, MAX_RETRANSMIT_TIMEOUT, Output, RadiusRequest, Random, Timer};
 
 /// Delay before reconnecting after a refused connection, once all servers have been tried. The server may be
 /// starting up.
@@ -32,7 +32,7 @@ pub(super) struct Attempt {
 /// A pending request with all its attempts.
 #[derive(Debug)]
 pub(super) struct Exchange {
-    pub(super) ask: Ask,
+    pub(super) ask: RadiusRequest,
     pub(super) deadline: Duration,
     /// Deadline for waiting in any server's queue.
     pub(super) waits_until: Option<Duration>,
@@ -46,14 +46,14 @@ pub(super) struct Exchange {
     /// When the active attempt times out. `timer` is earlier if the overall deadline comes first.
     wait_ends: Duration,
     /// The last reply that failed verification.
-    pub(super) discarded: Option<Discarded>,
+    pub(super) discarded: Option<DiscardedReply>,
 }
 
 /// Sort key for server selection, lowest first: the health class, and then the order within that class.
 type Rank = (u8, usize, u64, u64);
 
 impl Exchange {
-    pub(super) fn new(now: Duration, ask: Ask) -> Self {
+    pub(super) fn new(now: Duration, ask: RadiusRequest) -> Self {
         Self {
             deadline: now + ask.patience,
             ask,
@@ -73,12 +73,12 @@ impl Exchange {
 }
 
 /// Returns whether a server has the request's purpose and belongs to one of its groups.
-pub(super) fn serves(ask: &Ask, endpoint: &Endpoint) -> bool {
+pub(super) fn serves(ask: &RadiusRequest, endpoint: &Endpoint) -> bool {
     let settings = &endpoint.settings;
     settings.purpose == ask.purpose && ask.groups.iter().any(|group| **group == *settings.group)
 }
 
-fn rank(now: Duration, ask: &Ask, endpoint: &Endpoint) -> Rank {
+fn rank(now: Duration, ask: &RadiusRequest, endpoint: &Endpoint) -> Rank {
     let settings = &endpoint.settings;
     let group = ask
         .groups
@@ -118,7 +118,7 @@ impl Client {
             return self.give_up(token);
         }
         if !exchange.ask.is_wanted() {
-            return self.drop_unwanted(token);
+            return self.drop_cancelled(token);
         }
         let Some(attempt) = exchange.attempts.last() else {
             return match now >= deadline {
@@ -134,22 +134,22 @@ impl Client {
         let (slot, is_lost) = (attempt.slot, attempt.is_lost);
         let endpoint = self.endpoints.get_mut(&id);
         if let Some(event) = endpoint.map(|endpoint| endpoint.on_timeout(slot)) {
-            self.note(now, id, event);
+            self.update_health(now, id, event);
         }
         let heard = self
             .endpoints
             .get(&id)
-            .is_some_and(|endpoint| endpoint.heard_since(first_sent));
+            .is_some_and(|endpoint| endpoint.has_replied_since(first_sent));
         if !more && !heard {
-            self.note(now, id, Event::Exhausted);
-            if !is_lost && self.is_stream(id) {
-                self.redial(now, id, slot.socket);
+            self.update_health(now, id, Event::Exhausted);
+            if !is_lost && self.is_tls(id) {
+                self.reset_connection(now, id, slot.socket);
             }
         }
         if now >= deadline {
             self.give_up(token);
         } else if more {
-            self.send_again(now, random, token);
+            self.retransmit(now, random, token);
         } else {
             self.next_attempt(now, random, token);
         }
@@ -162,12 +162,12 @@ impl Client {
     }
 
     /// Drops a request whose caller no longer waits for the reply.
-    pub(super) fn drop_unwanted(&mut self, token: u64) {
+    pub(super) fn drop_cancelled(&mut self, token: u64) {
         self.forget(token);
         self.outputs.push_back(Output::Unwanted { token });
     }
 
-    fn send_again(&mut self, now: Duration, random: Random<'_>, token: u64) {
+    fn retransmit(&mut self, now: Duration, random: Random<'_>, token: u64) {
         let Some(attempt) = self
             .exchanges
             .get_mut(&token)
@@ -176,7 +176,7 @@ impl Client {
             return;
         };
         attempt.tries_left -= 1;
-        attempt.wait = (attempt.wait * 2).min(LONGEST_WAIT);
+        attempt.wait = (attempt.wait * 2).min(MAX_RETRANSMIT_TIMEOUT);
         let (id, slot, octets, wait) = (
             attempt.endpoint,
             attempt.slot,
@@ -201,7 +201,7 @@ impl Client {
     /// server. If the best servers are busy, the request is queued, because servers of lower priority are
     /// only for failover.
     pub(super) fn next_attempt(&mut self, now: Duration, random: Random<'_>, token: u64) {
-        self.make_room(token);
+        self.release_window(token);
         let Some(exchange) = self.exchanges.get_mut(&token) else {
             return;
         };
@@ -229,22 +229,24 @@ impl Client {
         let alike = candidates
             .iter()
             .take_while(|(rank, _)| (rank.0, rank.1, rank.2) == (best.0, best.1, best.2));
-        let with_room = alike.map(|(_, id)| *id).find(|id| self.endpoints[id].has_room());
+        let with_room = alike
+            .map(|(_, id)| *id)
+            .find(|id| self.endpoints[id].has_capacity());
         match with_room {
-            Some(id) => self.attempt(now, random, token, id),
+            Some(id) => self.start_attempt(now, random, token, id),
             None => {
                 self.outputs.push_back(Output::NoRoom);
-                self.wait_at(now, random, token, first);
+                self.enqueue(now, random, token, first);
             }
         }
     }
 
-    fn is_stream(&self, id: EndpointId) -> bool {
+    fn is_tls(&self, id: EndpointId) -> bool {
         let endpoint = self.endpoints.get(&id);
         endpoint.is_some_and(|endpoint| matches!(endpoint.settings.transport, Transport::Tls(_)))
     }
 
-    fn attempt(&mut self, now: Duration, random: Random<'_>, token: u64, id: EndpointId) {
+    fn start_attempt(&mut self, now: Duration, random: Random<'_>, token: u64, id: EndpointId) {
         let (Some(exchange), Some(endpoint)) = (self.exchanges.get_mut(&token), self.endpoints.get_mut(&id))
         else {
             return;
@@ -256,8 +258,8 @@ impl Client {
         let (octets, authenticator) = content
             .encode(slot.id, endpoint.settings.secret.expose(), random())
             .expect("it was encoded when it was asked, and its length does not depend on the server");
-        let by = Use::Exchange(token);
-        let open = Open {
+        let by = IdentifierUse::Exchange(token);
+        let open = OutstandingPacket {
             by,
             authenticator,
             sent_at: now,
@@ -295,8 +297,8 @@ impl Client {
         if let Some(measurement) = self.measurement(id) {
             measurement.on_request(now);
         }
-        self.note(now, id, Event::Asked);
-        self.watch(now, id);
+        self.update_health(now, id, Event::Asked);
+        self.start_watchdog(now, id);
         self.set_exchange_timer(token, now + jittered(wait, random));
     }
 }

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 /// A queue of request tokens that is served round-robin by LAC.
 #[derive(Debug, Default)]
-pub(super) struct Turns {
+pub(super) struct FairQueue {
     /// Ordered by round, then by arrival.
     waiting: BTreeMap<(u64, u64), (Option<IpAddr>, u64)>,
     /// The last round in which each LAC has a queued request.
@@ -15,7 +15,7 @@ pub(super) struct Turns {
     arrivals: u64,
 }
 
-impl Turns {
+impl FairQueue {
     /// Queues a request behind the other requests of its LAC.
     pub(super) fn push(&mut self, lac: Option<IpAddr>, token: u64) {
         let after_own = self.last.get(&lac).map_or(0, |last| last + 1);
@@ -51,9 +51,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lac_with_many_questions_waits_behind_itself() {
+    fn busy_lac_does_not_delay_other_lacs() {
         let lac = |last: u8| Some(IpAddr::from([192, 0, 2, last]));
-        let mut turns = Turns::default();
+        let mut turns = FairQueue::default();
         for token in 0..1_000 {
             turns.push(lac(1), token);
         }
@@ -68,8 +68,8 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_kept_of_who_does_not_wait() {
-        let mut turns = Turns::default();
+    fn empty_queue_keeps_no_per_lac_state() {
+        let mut turns = FairQueue::default();
         for token in 0..10 {
             turns.push(None, token);
             turns.push(Some([192, 0, 2, token as u8].into()), token);

@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 /// Number of consecutive timeouts after which a server is suspect.
-pub const SILENT_WAITS: u32 = 3;
+pub const TIMEOUTS_UNTIL_SUSPECT: u32 = 3;
 
 /// Whether a RADIUS server is responding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,7 +57,7 @@ impl Health {
             (Self::Alive | Self::Suspect | Self::Dead { .. } | Self::Trial { .. }, Event::Answered) => {
                 Self::Alive
             }
-            (Self::Alive, Event::TimedOut { silent }) if silent >= SILENT_WAITS => Self::Suspect,
+            (Self::Alive, Event::TimedOut { silent }) if silent >= TIMEOUTS_UNTIL_SUSPECT => Self::Suspect,
             (Self::Alive, Event::TimedOut { .. }) => Self::Alive,
             (Self::Suspect | Self::Dead { .. }, Event::TimedOut { .. }) => self,
             (Self::Trial { .. }, Event::TimedOut { .. }) => dead,
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_cell() {
+    fn all_transitions_match_the_state_table() {
         let s = Duration::from_secs;
         let (now, young, old) = (s(100), s(95), s(50));
         let dead = |since| Health::Dead { since };

@@ -17,12 +17,12 @@ pub struct Slot {
 
 /// The free identifiers of one server.
 #[derive(Debug, Default)]
-pub struct Slots {
+pub struct IdentifierPool {
     free: VecDeque<Slot>,
     sockets: u16,
 }
 
-impl Slots {
+impl IdentifierPool {
     /// Whether an identifier is left.
     pub fn has_free(&self) -> bool {
         !self.free.is_empty() || self.sockets < SOCKETS_MAX
@@ -51,8 +51,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn as_many_sockets_as_needed_and_no_more() {
-        let mut slots = Slots::default();
+    fn sockets_are_added_on_demand_up_to_the_limit() {
+        let mut slots = IdentifierPool::default();
         let first: Vec<Slot> = (0..256).filter_map(|_| slots.take()).collect();
         assert!(first.iter().all(|slot| slot.socket == 0));
         let next = slots.take().expect("another socket");
@@ -67,8 +67,8 @@ mod tests {
     }
 
     #[test]
-    fn least_recently_used_first() {
-        let mut slots = Slots::default();
+    fn least_recently_used_identifier_is_allocated_first() {
+        let mut slots = IdentifierPool::default();
         let slot = slots.take().expect("a slot");
         slots.give_back(slot);
         let others: Vec<Slot> = (0..255).filter_map(|_| slots.take()).collect();

@@ -4,14 +4,14 @@
 use std::time::Duration;
 
 use super::endpoint::EndpointId;
-use super::fair_queue::Turns;
+use super::fair_queue::FairQueue;
 use super::{Client, Random, Timer};
 
 impl Client {
     /// Queues a request at a busy server, for as long as a reply could still arrive in time. The wait is
     /// randomized between 50 and 100 % of that time, so that subscribers who time out do not all reconnect at
     /// once.
-    pub(super) fn wait_at(&mut self, now: Duration, random: Random<'_>, token: u64, id: EndpointId) {
+    pub(super) fn enqueue(&mut self, now: Duration, random: Random<'_>, token: u64, id: EndpointId) {
         let (Some(exchange), Some(endpoint)) = (self.exchanges.get_mut(&token), self.endpoints.get_mut(&id))
         else {
             return;
@@ -29,7 +29,7 @@ impl Client {
 
     /// Frees a request's place in the window of its current server. Queued requests are sent when the timers
     /// next run.
-    pub(super) fn make_room(&mut self, token: u64) {
+    pub(super) fn release_window(&mut self, token: u64) {
         let exchange = self.exchanges.get_mut(&token);
         let attempt = exchange.and_then(|exchange| exchange.attempts.last_mut());
         if let Some(attempt) = attempt.filter(|attempt| attempt.takes_room) {
@@ -38,12 +38,12 @@ impl Client {
             if let Some(endpoint) = self.endpoints.get_mut(&id) {
                 endpoint.window.give_back();
             }
-            self.plan_waiting(id, Timer::Room);
+            self.schedule_dequeue(id, Timer::Room);
         }
     }
 
     /// Schedules an immediate [`Timer::Room`] or [`Timer::Health`] if requests are queued at the server.
-    pub(super) fn plan_waiting(&mut self, id: EndpointId, timer: fn(EndpointId) -> Timer) {
+    pub(super) fn schedule_dequeue(&mut self, id: EndpointId, timer: fn(EndpointId) -> Timer) {
         if self
             .endpoints
             .get(&id)
@@ -55,24 +55,27 @@ impl Client {
 
     /// Sends as many queued requests as the server's window allows. With `all`, the server's health has
     /// changed, so every queued request selects its server again.
-    pub(super) fn on_room(&mut self, now: Duration, random: Random<'_>, id: EndpointId, all: bool) {
+    pub(super) fn dequeue_requests(&mut self, now: Duration, random: Random<'_>, id: EndpointId, all: bool) {
         if all {
             let endpoint = self.endpoints.get_mut(&id);
             let waiting = endpoint.map(|endpoint| std::mem::take(&mut endpoint.waiting));
-            for token in waiting.into_iter().flat_map(Turns::into_tokens) {
-                self.on_turn(now, random, id, token);
+            for token in waiting.into_iter().flat_map(FairQueue::into_tokens) {
+                self.send_dequeued(now, random, id, token);
             }
             return;
         }
-        while let Some(endpoint) = self.endpoints.get_mut(&id).filter(|endpoint| endpoint.has_room())
+        while let Some(endpoint) = self
+            .endpoints
+            .get_mut(&id)
+            .filter(|endpoint| endpoint.has_capacity())
             && let Some(token) = endpoint.waiting.pop()
         {
-            self.on_turn(now, random, id, token);
+            self.send_dequeued(now, random, id, token);
         }
     }
 
     /// Sends a dequeued request, unless it has ended or been replaced since it was queued.
-    fn on_turn(&mut self, now: Duration, random: Random<'_>, id: EndpointId, token: u64) {
+    fn send_dequeued(&mut self, now: Duration, random: Random<'_>, id: EndpointId, token: u64) {
         let exchange = self.exchanges.get_mut(&token);
         let Some(exchange) = exchange.filter(|exchange| exchange.waits_at == Some(id)) else {
             return;
@@ -81,7 +84,7 @@ impl Client {
         if exchange.ask.is_wanted() {
             self.next_attempt(now, random, token);
         } else {
-            self.drop_unwanted(token);
+            self.drop_cancelled(token);
         }
     }
 }

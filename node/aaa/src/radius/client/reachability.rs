@@ -1,23 +1,25 @@
-//! Measures whether this node reaches a server group at all, so that the members of a cluster can compare their results.
+//! Measures whether this node reaches a server group at all, so that the members of a cluster can compare
+//! their results.
 //!
-//! Unanswered requests prove little, because a proxy stays silent if the home server of one realm is dead. All members
-//! therefore send the same *checks*: Status-Server (RFC 5997), and also an Access-Request for a made-up user if that
-//! gets no reply. Checks are sent only on demand, and never make a server suspect or dead.
+//! Unanswered requests prove little, because a proxy stays silent if the home server of one realm is dead.
+//! All members therefore send the same *checks*: Status-Server (RFC 5997), and also an Access-Request for a
+//! made-up user if that gets no reply. Checks are sent only on demand, and never make a server suspect or
+//! dead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::endpoint::{EndpointId, Open, Use};
+use super::endpoint::{EndpointId, IdentifierUse, OutstandingPacket};
 use super::health::{Event, Health};
 use super::{Client, EndpointSettings, Output, Purpose, Random};
-use crate::radius::request::Content;
+use crate::radius::request::RequestContent;
 
 /// A request or a check is considered unanswered after this long.
 pub const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// An unanswered request triggers checks for this long.
-const SUSPICION: Duration = Duration::from_secs(60);
+const SUSPECT_PERIOD: Duration = Duration::from_secs(60);
 /// The interval between checks, which becomes longer after [`SLOW_AFTER`].
 const INTERVAL: Duration = Duration::from_secs(1);
 const SLOW_INTERVAL: Duration = Duration::from_secs(3);
@@ -25,7 +27,7 @@ const SLOW_AFTER: Duration = Duration::from_secs(30);
 /// A longer gap between two checks, or between two replies, ends their series.
 pub const GAP_MAX: Duration = Duration::from_secs(5);
 /// If Status-Server gets no reply for this long, Access-Requests are sent as checks too.
-const LOGINS_AFTER: Duration = Duration::from_secs(3);
+const LOGIN_CHECK_DELAY: Duration = Duration::from_secs(3);
 /// Checks per server whose replies are still accepted. A new check replaces the oldest.
 const OPEN_CHECKS: usize = 16;
 
@@ -39,7 +41,7 @@ pub struct Service {
 /// What a node has measured for one [`Service`]. The durations are ages, because members share no clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Reach {
+pub struct ServiceReachability {
     /// A recent request has timed out, and no reply of any kind has arrived since it was sent.
     pub is_suspect: bool,
     /// The service is suspect, and no server of the group is alive.
@@ -52,7 +54,7 @@ pub struct Reach {
     pub request_answered: Option<Duration>,
 }
 
-/// The timestamps from which a [`Reach`] is computed.
+/// The timestamps from which a [`ServiceReachability`] is computed.
 #[derive(Debug, Default)]
 pub(super) struct Measurement {
     /// The first and the last request since the last reply.
@@ -87,17 +89,17 @@ impl Measurement {
 
     pub(super) fn on_reply(&mut self, now: Duration) {
         self.request_answered = Some(now);
-        self.end_silence();
+        self.clear_unanswered();
     }
 
     /// Clears the unanswered state after a reply. Returns when the first unanswered check was sent.
-    fn end_silence(&mut self) -> Option<Duration> {
+    fn clear_unanswered(&mut self) -> Option<Duration> {
         self.unanswered = None;
         self.series.as_mut()?.silent_since.take()
     }
 
     /// The checks to send now.
-    fn due(&mut self, now: Duration, purpose: Purpose) -> &'static [Use] {
+    fn due(&mut self, now: Duration, purpose: Purpose) -> &'static [IdentifierUse] {
         self.series.take_if(|series| now > series.last + GAP_MAX);
         let interval = |series: &Series| {
             if now < series.first + SLOW_AFTER {
@@ -119,19 +121,22 @@ impl Measurement {
         });
         series.last = now;
         series.silent_since.get_or_insert(now);
-        match purpose == Purpose::Access && !series.has_status_server && now >= series.first + LOGINS_AFTER {
-            true => &[Use::StatusCheck, Use::LoginCheck],
-            false => &[Use::StatusCheck],
+        match purpose == Purpose::Access
+            && !series.has_status_server
+            && now >= series.first + LOGIN_CHECK_DELAY
+        {
+            true => &[IdentifierUse::StatusCheck, IdentifierUse::LoginCheck],
+            false => &[IdentifierUse::StatusCheck],
         }
     }
 
-    fn reach(&self, now: Duration, has_alive_server: bool) -> Reach {
+    fn reachability(&self, now: Duration, has_alive_server: bool) -> ServiceReachability {
         let age = |at| now.saturating_sub(at);
         let is_suspect = self
             .unanswered
-            .is_some_and(|(first, last)| age(first) >= REPLY_TIMEOUT && age(last) < SUSPICION);
+            .is_some_and(|(first, last)| age(first) >= REPLY_TIMEOUT && age(last) < SUSPECT_PERIOD);
         let series = self.series.as_ref().filter(|series| age(series.last) <= GAP_MAX);
-        Reach {
+        ServiceReachability {
             is_suspect,
             is_failing: is_suspect && !has_alive_server,
             silent_since: series.and_then(|series| series.silent_since).map(age),
@@ -145,14 +150,14 @@ impl Measurement {
 
 impl Client {
     /// Returns the reachability of every configured service.
-    pub fn reach(&self, now: Duration) -> BTreeMap<Service, Reach> {
+    pub fn reachability(&self, now: Duration) -> BTreeMap<Service, ServiceReachability> {
         let alive = self
             .endpoints
             .values()
             .filter(|endpoint| endpoint.health == Health::Alive);
         let alive: BTreeSet<_> = alive.map(|endpoint| Service::of(&endpoint.settings)).collect();
         let all = self.measurements.iter();
-        all.map(|(service, it)| (service.clone(), it.reach(now, alive.contains(service))))
+        all.map(|(service, it)| (service.clone(), it.reachability(now, alive.contains(service))))
             .collect()
     }
 
@@ -167,7 +172,7 @@ impl Client {
                     .endpoints
                     .values_mut()
                     .filter(|it| Service::of(&it.settings) == *service);
-                servers.for_each(|endpoint| endpoint.keep_checks(0));
+                servers.for_each(|endpoint| endpoint.trim_checks(0));
             }
         }
         let servers = self.endpoints.iter();
@@ -179,24 +184,24 @@ impl Client {
         }
     }
 
-    fn send_check(&mut self, now: Duration, random: Random<'_>, id: EndpointId, by: Use) {
+    fn send_check(&mut self, now: Duration, random: Random<'_>, id: EndpointId, by: IdentifierUse) {
         let Some(endpoint) = self.endpoints.get_mut(&id) else {
             return;
         };
-        endpoint.keep_checks(OPEN_CHECKS - 1);
+        endpoint.trim_checks(OPEN_CHECKS - 1);
         let Some(slot) = endpoint.take_slot() else { return };
         let content = match by {
-            Use::LoginCheck => Content::login_check(&self.nas, random()),
-            _ => Content::status(&self.nas),
+            IdentifierUse::LoginCheck => RequestContent::login_check(&self.nas, random()),
+            _ => RequestContent::status(&self.nas),
         };
         let Ok((octets, authenticator)) =
             content.encode(slot.id, endpoint.settings.secret.expose(), random())
         else {
-            return endpoint.give_back(slot);
+            return endpoint.free_unused_slot(slot);
         };
         endpoint.open.insert(
             slot,
-            Open {
+            OutstandingPacket {
                 by,
                 authenticator,
                 sent_at: now,
@@ -209,23 +214,23 @@ impl Client {
             socket: slot.socket,
             octets: octets.into(),
         });
-        self.watch(now, id);
+        self.start_watchdog(now, id);
     }
 
-    pub(super) fn on_check_reply(&mut self, now: Duration, id: EndpointId, by: Use) {
+    pub(super) fn on_check_reply(&mut self, now: Duration, id: EndpointId, by: IdentifierUse) {
         let Some(measurement) = self.measurement(id) else {
             return;
         };
-        let silent_since = measurement.end_silence();
+        let silent_since = measurement.clear_unanswered();
         if let Some(series) = &mut measurement.series {
-            series.has_status_server |= by == Use::StatusCheck;
+            series.has_status_server |= by == IdentifierUse::StatusCheck;
             series.answered.take_if(|(_, last)| now > *last + GAP_MAX);
             series.answered.get_or_insert((now, now)).1 = now;
         }
         // A server with a hung database keeps answering checks. A check reply therefore marks a server alive
         // only after a period of unanswered checks.
         if silent_since.is_some_and(|since| now > since + GAP_MAX) {
-            self.note(now, id, Event::Answered);
+            self.update_health(now, id, Event::Answered);
         }
     }
 

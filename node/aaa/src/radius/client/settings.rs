@@ -114,7 +114,7 @@ mod tests {
                           transport = \"tls\"\nca = \"/ca\"\ncertificate = \"/c\"\nkey = \"/k\"\n";
 
     #[test]
-    fn each_server_is_asked_for_what_it_has_a_port_for() {
+    fn each_configured_port_becomes_an_endpoint() {
         let config = Config::parse(Path::new("h.toml"), CONFIG, []).expect("no mistake");
         let settings = Settings::of(&config);
         let endpoints: Vec<_> = settings

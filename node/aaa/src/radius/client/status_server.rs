@@ -3,15 +3,15 @@
 
 use std::time::Duration;
 
-use super::endpoint::{EndpointId, Open, Use};
+use super::endpoint::{EndpointId, IdentifierUse, OutstandingPacket};
 use super::health::Health;
 use super::identifiers::Slot;
 use super::{Client, Output, Random, Timer};
-use crate::radius::request::Content;
+use crate::radius::request::RequestContent;
 
 impl Client {
     /// Starts or stops probing a server after its health has changed.
-    pub(super) fn plan_probe(&mut self, now: Duration, id: EndpointId) {
+    pub(super) fn schedule_probe(&mut self, now: Duration, id: EndpointId) {
         let Some(endpoint) = self.endpoints.get_mut(&id) else {
             return;
         };
@@ -29,7 +29,7 @@ impl Client {
             (Health::Alive, None) | (_, Some(_)) => {}
             (Health::Suspect | Health::Dead { .. } | Health::Trial { .. }, None) => {
                 // Delay the first probe, because the request that timed out has just been retransmitted.
-                let at = now + interval.min(FIRST_PROBE);
+                let at = now + interval.min(FIRST_PROBE_DELAY);
                 endpoint.probe_at = Some(at);
                 self.timers.insert((at, Timer::Probe(id)));
             }
@@ -59,14 +59,14 @@ impl Client {
     pub(super) fn send_status(&mut self, now: Duration, random: Random<'_>, id: EndpointId) -> Option<Slot> {
         let endpoint = self.endpoints.get_mut(&id)?;
         let slot = endpoint.take_slot()?;
-        let probe = Content::status(&self.nas);
+        let probe = RequestContent::status(&self.nas);
         let Ok((octets, authenticator)) = probe.encode(slot.id, endpoint.settings.secret.expose(), random())
         else {
-            endpoint.give_back(slot);
+            endpoint.free_unused_slot(slot);
             return None;
         };
-        let by = Use::Probe;
-        let open = Open {
+        let by = IdentifierUse::Probe;
+        let open = OutstandingPacket {
             by,
             authenticator,
             sent_at: now,
@@ -83,4 +83,4 @@ impl Client {
 }
 
 /// Delay between a server becoming suspect or dead and the first probe.
-const FIRST_PROBE: Duration = Duration::from_secs(1);
+const FIRST_PROBE_DELAY: Duration = Duration::from_secs(1);

@@ -16,7 +16,7 @@ mod tls_connections;
 const SECRET: &[u8] = b"s3cret";
 
 /// A client with a virtual clock, and servers 10.0.0.1, 10.0.0.2 and so on, whose replies the test controls.
-struct Bench {
+struct ClientFixture {
     client: Client,
     now: Duration,
     drawn: u8,
@@ -39,7 +39,7 @@ fn server(host: u8, priority: u32) -> EndpointSettings {
     }
 }
 
-fn content(name: &str) -> Content {
+fn content(name: &str) -> RequestContent {
     let request = AuthRequest {
         name: name.as_bytes().to_vec(),
         credential: Credential::Pap {
@@ -59,11 +59,11 @@ fn content(name: &str) -> Content {
         identifier: "nas".to_owned(),
         ..NasIdentity::default()
     };
-    Content::access(&request, &nas, &facts).expect("it fits")
+    RequestContent::access(&request, &nas, &facts).expect("it fits")
 }
 
-fn ask(token: u64, name: &str) -> Ask {
-    Ask {
+fn login_request(token: u64, name: &str) -> RadiusRequest {
+    RadiusRequest {
         token,
         groups: vec!["main".into()],
         purpose: Purpose::Access,
@@ -76,13 +76,13 @@ fn ask(token: u64, name: &str) -> Ask {
 
 /// A packet that the client has sent to a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Sent {
+struct SentPacket {
     endpoint: EndpointId,
     socket: u16,
     octets: Arc<[u8]>,
 }
 
-impl Bench {
+impl ClientFixture {
     fn new(endpoints: Vec<EndpointSettings>) -> Self {
         let mut bench = Self {
             client: Client::default(),
@@ -108,20 +108,20 @@ impl Bench {
             .extend(std::iter::from_fn(|| self.client.poll_output()));
     }
 
-    fn ask(&mut self, ask: Ask) -> Result<(), AskError> {
+    fn submit(&mut self, ask: RadiusRequest) -> Result<(), SubmitError> {
         let drawn = &mut self.drawn;
-        let asked = self.client.ask(self.now, &mut || draw(drawn), ask);
+        let asked = self.client.ask(self.now, &mut || mock_random(drawn), ask);
         self.drain();
         asked
     }
 
     /// Advances time until the client produces an output, but by at most `limit`.
-    fn pass(&mut self, limit: Duration) {
+    fn advance_until_output(&mut self, limit: Duration) {
         let end = self.now + limit;
         while let Some(at) = self.client.poll_timeout().filter(|at| *at <= end) {
             self.now = self.now.max(at);
             let drawn = &mut self.drawn;
-            self.client.handle_timeout(self.now, &mut || draw(drawn));
+            self.client.handle_timeout(self.now, &mut || mock_random(drawn));
             self.drain();
             if !self.outputs.is_empty() {
                 return;
@@ -130,27 +130,27 @@ impl Bench {
         self.now = end;
     }
 
-    fn seconds(&mut self, seconds: u64) -> Vec<Output> {
+    fn run_for_seconds(&mut self, seconds: u64) -> Vec<Output> {
         let end = self.now + Duration::from_secs(seconds);
         let mut all = std::mem::take(&mut self.outputs);
         while self.now < end {
-            self.pass(end - self.now);
+            self.advance_until_output(end - self.now);
             all.append(&mut self.outputs);
         }
         all
     }
 
     /// Takes all outputs since the last call, and returns the sent packets among them.
-    fn sent(&mut self) -> Vec<Sent> {
+    fn sent(&mut self) -> Vec<SentPacket> {
         sent(&std::mem::take(&mut self.outputs))
     }
 
-    fn reply(&mut self, to: &Sent, code: Code, write: impl FnOnce(&mut Builder)) {
+    fn reply(&mut self, to: &SentPacket, code: Code, write: impl FnOnce(&mut Builder)) {
         let reply = reply(to, code, SECRET, write);
         self.deliver(to, &reply);
     }
 
-    fn deliver(&mut self, to: &Sent, octets: &[u8]) {
+    fn deliver(&mut self, to: &SentPacket, octets: &[u8]) {
         self.client.handle_reply(self.now, to.endpoint, to.socket, octets);
         self.drain();
     }
@@ -174,20 +174,20 @@ impl Bench {
 }
 
 /// Returns different bytes on each call. The first byte is fixed, so that there is no jitter.
-fn draw(drawn: &mut u8) -> [u8; 16] {
+fn mock_random(drawn: &mut u8) -> [u8; 16] {
     *drawn = drawn.wrapping_add(1);
     let mut octets = [*drawn; 16];
     octets[0] = 127;
     octets
 }
 
-fn sent(outputs: &[Output]) -> Vec<Sent> {
+fn sent(outputs: &[Output]) -> Vec<SentPacket> {
     let sent = |output: &Output| match output {
         Output::Send {
             endpoint,
             socket,
             octets,
-        } => Some(Sent {
+        } => Some(SentPacket {
             endpoint: *endpoint,
             socket: *socket,
             octets: octets.clone(),
@@ -197,7 +197,7 @@ fn sent(outputs: &[Output]) -> Vec<Sent> {
     outputs.iter().filter_map(sent).collect()
 }
 
-fn reply(to: &Sent, code: Code, secret: &[u8], write: impl FnOnce(&mut Builder)) -> Vec<u8> {
+fn reply(to: &SentPacket, code: Code, secret: &[u8], write: impl FnOnce(&mut Builder)) -> Vec<u8> {
     let request = Packet::parse(&to.octets).expect("well-formed");
     let mut builder = Builder::new(code, request.id());
     write(&mut builder);
@@ -210,14 +210,14 @@ fn signed(builder: &mut Builder) {
     builder.message_authenticator();
 }
 
-fn to_host(sent: &Sent) -> u32 {
+fn to_host(sent: &SentPacket) -> u32 {
     sent.endpoint.0 + 1
 }
 
 #[test]
-fn asked_and_answered() {
-    let mut bench = Bench::new(vec![server(1, 1)]);
-    bench.ask(ask(7, "bob")).expect("taken");
+fn request_completes_with_a_valid_reply() {
+    let mut bench = ClientFixture::new(vec![server(1, 1)]);
+    bench.submit(login_request(7, "bob")).expect("taken");
     let sent = bench.sent();
     assert_eq!(sent.len(), 1);
     assert!(verify_request(&sent[0].octets, SECRET).is_ok());
@@ -233,13 +233,13 @@ fn asked_and_answered() {
 
 #[test]
 fn retransmissions_are_the_same_octets_at_growing_intervals() {
-    let mut bench = Bench::new(vec![server(1, 1)]);
-    bench.ask(ask(7, "bob")).expect("taken");
+    let mut bench = ClientFixture::new(vec![server(1, 1)]);
+    bench.submit(login_request(7, "bob")).expect("taken");
     let first = bench.sent().remove(0);
     let began = bench.now;
     let mut waits = Vec::new();
     for _ in 0..2 {
-        bench.pass(Duration::from_secs(60));
+        bench.advance_until_output(Duration::from_secs(60));
         waits.push((bench.now - began).as_secs_f64().round() as u64);
         assert_eq!(bench.sent(), std::slice::from_ref(&first));
     }
@@ -250,12 +250,12 @@ fn retransmissions_are_the_same_octets_at_growing_intervals() {
 /// The request fails over after all tries at the first server. A late reply from that server is still
 /// accepted.
 #[test]
-fn the_next_server_is_asked_and_the_first_valid_answer_counts() {
+fn request_fails_over_and_first_valid_reply_wins() {
     for late in [false, true] {
-        let mut bench = Bench::new(vec![server(1, 1), server(2, 2)]);
-        bench.ask(ask(7, "bob")).expect("taken");
+        let mut bench = ClientFixture::new(vec![server(1, 1), server(2, 2)]);
+        bench.submit(login_request(7, "bob")).expect("taken");
         let first = bench.sent().remove(0);
-        let all = bench.seconds(15);
+        let all = bench.run_for_seconds(15);
         let packets = sent(&all);
         let second = packets.last().expect("sent again").clone();
         assert_eq!((to_host(&first), to_host(&second)), (1, 2));
@@ -277,8 +277,8 @@ fn the_next_server_is_asked_and_the_first_valid_answer_counts() {
 /// An Access-Reject follows an Access-Accept with the same identifier.
 #[test]
 fn s_152_the_first_valid_reply_decides() {
-    let mut bench = Bench::new(vec![server(1, 1)]);
-    bench.ask(ask(7, "bob")).expect("taken");
+    let mut bench = ClientFixture::new(vec![server(1, 1)]);
+    bench.submit(login_request(7, "bob")).expect("taken");
     let sent = bench.sent().remove(0);
     bench.reply(&sent, Code::ACCESS_ACCEPT, signed);
     bench.reply(&sent, Code::ACCESS_REJECT, signed);
@@ -289,9 +289,9 @@ fn s_152_the_first_valid_reply_decides() {
 /// Replies with a wrong authenticator, an unknown identifier or another source are dropped, and the request
 /// stays pending.
 #[test]
-fn s_150_what_proves_nothing_is_dropped() {
-    let mut bench = Bench::new(vec![server(1, 1), server(2, 2)]);
-    bench.ask(ask(7, "bob")).expect("taken");
+fn s_150_unverifiable_replies_are_dropped() {
+    let mut bench = ClientFixture::new(vec![server(1, 1), server(2, 2)]);
+    bench.submit(login_request(7, "bob")).expect("taken");
     let asked = bench.sent().remove(0);
     let timeout = bench.client.poll_timeout();
     let right = reply(&asked, Code::ACCESS_ACCEPT, SECRET, signed);
@@ -303,12 +303,12 @@ fn s_150_what_proves_nothing_is_dropped() {
     unknown[1] ^= 1;
     bench.deliver(&asked, &unknown);
     bench.deliver(&asked, &right[..19]);
-    let elsewhere = Sent {
+    let elsewhere = SentPacket {
         endpoint: EndpointId(1),
         ..asked.clone()
     };
     bench.deliver(&elsewhere, &right);
-    let other_socket = Sent {
+    let other_socket = SentPacket {
         socket: 1,
         ..asked.clone()
     };
@@ -325,18 +325,18 @@ fn s_150_what_proves_nothing_is_dropped() {
 /// A reply without Message-Authenticator is dropped if the attribute is required or, in `auto` mode, if the
 /// server has sent it before.
 #[test]
-fn s_151_message_authenticator_as_it_is_required() {
+fn s_151_message_authenticator_requirement_is_enforced() {
     for (requirement, expected) in [
         (Requirement::Yes, [false, true, false]),
         (Requirement::Auto, [true, true, false]),
         (Requirement::No, [true, true, true]),
     ] {
-        let mut bench = Bench::new(vec![EndpointSettings {
+        let mut bench = ClientFixture::new(vec![EndpointSettings {
             message_authenticator: requirement,
             ..server(1, 1)
         }]);
         for (token, signs) in [(1, false), (2, true), (3, false)] {
-            bench.ask(ask(token, "bob")).expect("taken");
+            bench.submit(login_request(token, "bob")).expect("taken");
             let sent = bench.sent().remove(0);
             bench.reply(&sent, Code::ACCESS_ACCEPT, |builder| {
                 if signs {
@@ -348,8 +348,8 @@ fn s_151_message_authenticator_as_it_is_required() {
             bench.client.forget(token);
         }
     }
-    let mut bench = Bench::new(vec![server(1, 1)]);
-    bench.ask(ask(1, "bob")).expect("taken");
+    let mut bench = ClientFixture::new(vec![server(1, 1)]);
+    bench.submit(login_request(1, "bob")).expect("taken");
     let sent = bench.sent().remove(0);
     bench.reply(&sent, Code::ACCESS_ACCEPT, |builder| {
         builder.message_authenticator().octets(33, b"proxy");
@@ -358,12 +358,12 @@ fn s_151_message_authenticator_as_it_is_required() {
 }
 
 #[test]
-fn patience_ends() {
-    let mut bench = Bench::new(vec![server(1, 1), server(2, 2)]);
-    bench.ask(ask(7, "bob")).expect("taken");
+fn request_fails_after_its_overall_timeout() {
+    let mut bench = ClientFixture::new(vec![server(1, 1), server(2, 2)]);
+    bench.submit(login_request(7, "bob")).expect("taken");
     let began = bench.now;
     loop {
-        bench.pass(Duration::from_secs(60));
+        bench.advance_until_output(Duration::from_secs(60));
         if bench.outputs.contains(&Output::Unanswered {
             token: 7,
             discarded: None,
@@ -377,51 +377,51 @@ fn patience_ends() {
 }
 
 #[test]
-fn a_dead_server_is_left_alone_and_then_tried_by_one_request() {
-    let mut bench = Bench::new(vec![server(1, 1), server(2, 2)]);
-    bench.ask(ask(1, "bob")).expect("taken");
-    let all = bench.seconds(15);
+fn dead_server_is_skipped_and_then_tested_with_one_request() {
+    let mut bench = ClientFixture::new(vec![server(1, 1), server(2, 2)]);
+    bench.submit(login_request(1, "bob")).expect("taken");
+    let all = bench.run_for_seconds(15);
     bench.reply(sent(&all).last().expect("sent"), Code::ACCESS_ACCEPT, signed);
     assert_eq!(bench.health(), ["dead", "alive"]);
     bench.outputs.clear();
-    let asked_host = |bench: &mut Bench, token: u64| {
-        bench.ask(ask(token, "bob")).expect("taken");
+    let asked_host = |bench: &mut ClientFixture, token: u64| {
+        bench.submit(login_request(token, "bob")).expect("taken");
         let sent = bench.sent();
         to_host(&sent[0])
     };
     assert_eq!(asked_host(&mut bench, 2), 2);
     bench.client.forget(2);
-    bench.seconds(31);
+    bench.run_for_seconds(31);
     assert_eq!(asked_host(&mut bench, 3), 1, "its time is over");
     assert_eq!(bench.health(), ["on trial", "alive"]);
     assert_eq!(asked_host(&mut bench, 4), 2, "one at a time");
     bench.client.forget(4);
-    let all = bench.seconds(3);
+    let all = bench.run_for_seconds(3);
     assert_eq!(to_host(&sent(&all)[0]), 2, "one try on trial");
     assert_eq!(bench.health(), ["dead", "alive"]);
     bench.client.forget(3);
-    bench.seconds(31);
-    bench.ask(ask(5, "bob")).expect("taken");
+    bench.run_for_seconds(31);
+    bench.submit(login_request(5, "bob")).expect("taken");
     let asked = bench.sent().remove(0);
     bench.reply(&asked, Code::ACCESS_REJECT, signed);
     assert_eq!(bench.health(), ["alive", "alive"]);
 }
 
 #[test]
-fn of_dead_servers_the_one_that_is_dead_longest() {
-    let mut bench = Bench::new(vec![server(1, 1), server(2, 2)]);
+fn longest_dead_server_is_tried_first_if_all_are_dead() {
+    let mut bench = ClientFixture::new(vec![server(1, 1), server(2, 2)]);
     bench
-        .ask(Ask {
+        .submit(RadiusRequest {
             patience: Duration::from_secs(29),
-            ..ask(1, "bob")
+            ..login_request(1, "bob")
         })
         .expect("taken");
-    bench.seconds(29);
+    bench.run_for_seconds(29);
     assert_eq!(bench.health(), ["dead", "dead"]);
-    bench.ask(ask(2, "ada")).expect("taken");
+    bench.submit(login_request(2, "ada")).expect("taken");
     let first = bench.sent().remove(0);
     assert_eq!(to_host(&first), 1);
-    let all = bench.seconds(3);
+    let all = bench.run_for_seconds(3);
     assert_eq!(to_host(&sent(&all)[0]), 2, "each gets one try");
     // The second server has recovered.
     bench.reply(&sent(&all)[0], Code::ACCESS_ACCEPT, signed);
@@ -431,22 +431,22 @@ fn of_dead_servers_the_one_that_is_dead_longest() {
 
 #[test]
 fn a_suspect_server_comes_after_those_that_are_alive() {
-    let mut bench = Bench::new(vec![server(1, 1), server(2, 2)]);
+    let mut bench = ClientFixture::new(vec![server(1, 1), server(2, 2)]);
     for token in 0..3 {
-        bench.ask(ask(token, "bob")).expect("taken");
+        bench.submit(login_request(token, "bob")).expect("taken");
     }
-    bench.seconds(3);
+    bench.run_for_seconds(3);
     assert_eq!(bench.health(), ["suspect", "alive"]);
-    bench.ask(ask(9, "ada")).expect("taken");
+    bench.submit(login_request(9, "ada")).expect("taken");
     assert_eq!(to_host(&bench.sent()[0]), 2);
 }
 
 #[test]
-fn servers_of_one_priority_take_turns() {
-    let mut bench = Bench::new(vec![server(1, 1), server(2, 1), server(3, 2)]);
+fn servers_of_equal_priority_are_used_round_robin() {
+    let mut bench = ClientFixture::new(vec![server(1, 1), server(2, 1), server(3, 2)]);
     let hosts: Vec<u32> = (0..4)
         .map(|token| {
-            bench.ask(ask(token, "bob")).expect("taken");
+            bench.submit(login_request(token, "bob")).expect("taken");
             to_host(&bench.sent()[0])
         })
         .collect();
@@ -454,47 +454,47 @@ fn servers_of_one_priority_take_turns() {
 }
 
 #[test]
-fn groups_in_their_order() {
+fn server_groups_are_tried_in_order() {
     let second = EndpointSettings {
         group: "second".to_owned(),
         ..server(1, 0)
     };
-    let mut bench = Bench::new(vec![second, server(2, 9)]);
+    let mut bench = ClientFixture::new(vec![second, server(2, 9)]);
     bench
-        .ask(Ask {
+        .submit(RadiusRequest {
             groups: vec!["main".into(), "second".into()],
-            ..ask(1, "bob")
+            ..login_request(1, "bob")
         })
         .expect("taken");
     let first = bench.sent().remove(0);
     assert_eq!(to_host(&first), 2);
-    let all = bench.seconds(15);
+    let all = bench.run_for_seconds(15);
     let last = sent(&all).last().expect("sent").clone();
     assert_eq!(to_host(&last), 1);
     bench.reply(&last, Code::ACCESS_ACCEPT, signed);
     let of_group = |output: &Output| matches!(output, Output::Answered { group, .. } if group == "second");
     assert!(bench.outputs.iter().any(of_group));
-    let nowhere = Ask {
+    let nowhere = RadiusRequest {
         groups: vec!["third".into()],
-        ..ask(2, "bob")
+        ..login_request(2, "bob")
     };
-    assert_eq!(bench.ask(nowhere), Err(AskError::NoServer));
-    let accounting = Ask {
+    assert_eq!(bench.submit(nowhere), Err(SubmitError::NoServer));
+    let accounting = RadiusRequest {
         purpose: Purpose::Accounting,
-        ..ask(3, "bob")
+        ..login_request(3, "bob")
     };
-    assert_eq!(bench.ask(accounting), Err(AskError::NoServer));
+    assert_eq!(bench.submit(accounting), Err(SubmitError::NoServer));
 }
 
 /// A session that is restored from its row repeats its request while the first one is still pending.
 #[test]
-fn the_same_question_joins_and_another_one_takes_its_place() {
-    let mut bench = Bench::new(vec![server(1, 1)]);
-    bench.ask(ask(7, "bob")).expect("taken");
+fn same_token_joins_an_identical_request_and_replaces_a_different_one() {
+    let mut bench = ClientFixture::new(vec![server(1, 1)]);
+    bench.submit(login_request(7, "bob")).expect("taken");
     let first = bench.sent().remove(0);
-    bench.ask(ask(7, "bob")).expect("joined");
+    bench.submit(login_request(7, "bob")).expect("joined");
     assert_eq!(bench.sent(), []);
-    bench.ask(ask(7, "ada")).expect("taken");
+    bench.submit(login_request(7, "ada")).expect("taken");
     let second = bench.sent().remove(0);
     bench.reply(&first, Code::ACCESS_ACCEPT, signed);
     assert_eq!(bench.answers(), []);
@@ -503,21 +503,21 @@ fn the_same_question_joins_and_another_one_takes_its_place() {
 }
 
 #[test]
-fn who_finds_no_room_waits_for_his_turn() {
-    let mut bench = Bench::new(vec![server(1, 1), server(2, 2)]);
-    let first = congestion_window::AT_FIRST as u64;
+fn requests_are_queued_while_the_window_is_full() {
+    let mut bench = ClientFixture::new(vec![server(1, 1), server(2, 2)]);
+    let first = congestion_window::INITIAL_WINDOW as u64;
     for token in 0..first {
-        bench.ask(ask(token, "bob")).expect("taken");
+        bench.submit(login_request(token, "bob")).expect("taken");
     }
     let sent = bench.sent();
-    assert_eq!(sent.len(), congestion_window::AT_FIRST);
+    assert_eq!(sent.len(), congestion_window::INITIAL_WINDOW);
     let somebody = Arc::new(());
     for token in first..first + 3 {
         let wanted = (token == first).then(|| Arc::downgrade(&somebody));
         bench
-            .ask(Ask {
+            .submit(RadiusRequest {
                 wanted,
-                ..ask(token, "ada")
+                ..login_request(token, "ada")
             })
             .expect("it waits");
         assert_eq!(std::mem::take(&mut bench.outputs), [Output::NoRoom]);
@@ -525,7 +525,7 @@ fn who_finds_no_room_waits_for_his_turn() {
     drop(somebody);
     bench.reply(&sent[0], Code::ACCESS_ACCEPT, signed);
     bench.outputs.clear();
-    bench.pass(Duration::ZERO);
+    bench.advance_until_output(Duration::ZERO);
     let unwanted = Output::Unwanted { token: first };
     assert!(bench.outputs.contains(&unwanted), "nobody waits for him any more");
     // The server replied quickly, so its window has grown by one.
@@ -533,14 +533,14 @@ fn who_finds_no_room_waits_for_his_turn() {
 }
 
 #[test]
-fn who_waits_for_a_server_that_falls_silent_is_asked_elsewhere() {
-    let mut bench = Bench::new(vec![server(1, 1), server(2, 2)]);
-    let first = congestion_window::AT_FIRST as u64;
+fn queued_request_fails_over_when_its_server_becomes_suspect() {
+    let mut bench = ClientFixture::new(vec![server(1, 1), server(2, 2)]);
+    let first = congestion_window::INITIAL_WINDOW as u64;
     for token in 0..=first {
-        bench.ask(ask(token, "bob")).expect("taken");
+        bench.submit(login_request(token, "bob")).expect("taken");
     }
     bench.outputs.clear();
-    let all = bench.seconds(3);
+    let all = bench.run_for_seconds(3);
     assert_eq!(bench.health(), ["suspect", "alive"]);
     let elsewhere: Vec<_> = sent(&all)
         .iter()
@@ -553,17 +553,17 @@ fn who_waits_for_a_server_that_falls_silent_is_asked_elsewhere() {
 }
 
 #[test]
-fn sockets_as_the_load_needs_them() {
-    let mut bench = Bench::new(vec![server(1, 1)]);
+fn additional_sockets_are_used_under_load() {
+    let mut bench = ClientFixture::new(vec![server(1, 1)]);
     for token in 0..600 {
-        bench.ask(ask(token, "bob")).expect("taken");
+        bench.submit(login_request(token, "bob")).expect("taken");
     }
-    let mut waiting: std::collections::VecDeque<Sent> = bench.sent().into();
+    let mut waiting: std::collections::VecDeque<SentPacket> = bench.sent().into();
     let mut sockets = BTreeSet::new();
     while let Some(sent) = waiting.pop_front() {
         sockets.insert(sent.socket);
         bench.reply(&sent, Code::ACCESS_ACCEPT, signed);
-        bench.pass(Duration::ZERO);
+        bench.advance_until_output(Duration::ZERO);
         waiting.extend(bench.sent());
     }
     assert_eq!(bench.client.under_way(), 0);
@@ -572,27 +572,30 @@ fn sockets_as_the_load_needs_them() {
 
 #[test]
 fn requests_are_bounded() {
-    let mut bench = Bench::new(vec![server(1, 1), server(2, 1), server(3, 1), server(4, 1)]);
+    let mut bench = ClientFixture::new(vec![server(1, 1), server(2, 1), server(3, 1), server(4, 1)]);
     let limit = u64::try_from(EXCHANGES_MAX).expect("small");
     for token in 0..limit {
-        bench.ask(ask(token, "bob")).expect("taken");
+        bench.submit(login_request(token, "bob")).expect("taken");
     }
-    assert_eq!(bench.ask(ask(limit, "bob")), Err(AskError::TooMany));
+    assert_eq!(
+        bench.submit(login_request(limit, "bob")),
+        Err(SubmitError::TooMany)
+    );
 }
 
 #[test]
-fn status_server_tells_when_a_server_is_back() {
+fn status_server_detects_that_a_server_has_recovered() {
     let probed = EndpointSettings {
         status_interval: Some(Duration::from_secs(30)),
         ..server(1, 1)
     };
-    let mut bench = Bench::new(vec![probed, server(2, 2)]);
-    bench.ask(ask(1, "bob")).expect("taken");
-    let all = bench.seconds(16);
+    let mut bench = ClientFixture::new(vec![probed, server(2, 2)]);
+    bench.submit(login_request(1, "bob")).expect("taken");
+    let all = bench.run_for_seconds(16);
     bench.reply(sent(&all).last().expect("sent"), Code::ACCESS_ACCEPT, signed);
     bench.outputs.clear();
     assert_eq!(bench.health(), ["dead", "alive"]);
-    let all = bench.seconds(100);
+    let all = bench.run_for_seconds(100);
     let probes = sent(&all);
     assert!(probes.len() >= 3, "{}", probes.len());
     assert!(
@@ -601,7 +604,7 @@ fn status_server_tells_when_a_server_is_back() {
             .all(|probe| probe.octets[0] == 12 && to_host(probe) == 1)
     );
     assert_ne!(probes[0].octets[4..20], probes[1].octets[4..20], "each is new");
-    bench.ask(ask(2, "bob")).expect("taken");
+    bench.submit(login_request(2, "bob")).expect("taken");
     assert_eq!(to_host(&bench.sent()[0]), 2, "no real request is risked");
     bench.reply(&probes[0], Code::ACCESS_ACCEPT, |_| {});
     assert_eq!(bench.health()[0], "dead", "an old probe's answer is none");
@@ -612,14 +615,14 @@ fn status_server_tells_when_a_server_is_back() {
 }
 
 #[test]
-fn a_reload_keeps_what_stays_and_asks_elsewhere_what_was_asked_where_nobody_is() {
-    let mut bench = Bench::new(vec![server(1, 1), server(2, 2)]);
-    bench.ask(ask(1, "bob")).expect("taken");
+fn reload_moves_only_the_requests_of_removed_servers() {
+    let mut bench = ClientFixture::new(vec![server(1, 1), server(2, 2)]);
+    bench.submit(login_request(1, "bob")).expect("taken");
     let first = bench.sent().remove(0);
     bench.configure(vec![server(2, 2), server(3, 3)]);
     assert!(bench.outputs.contains(&Output::Close(first.endpoint)));
     bench.outputs.clear();
-    bench.pass(Duration::from_secs(1));
+    bench.advance_until_output(Duration::from_secs(1));
     let second = bench.sent().remove(0);
     assert_eq!(to_host(&second), 2);
     bench.configure(vec![server(2, 2)]);
@@ -628,11 +631,11 @@ fn a_reload_keeps_what_stays_and_asks_elsewhere_what_was_asked_where_nobody_is()
 }
 
 #[test]
-fn whose_last_server_is_taken_away_hears_so() {
-    let mut bench = Bench::new(vec![server(1, 1)]);
-    bench.ask(ask(1, "bob")).expect("taken");
+fn request_fails_when_a_reload_removes_its_last_server() {
+    let mut bench = ClientFixture::new(vec![server(1, 1)]);
+    bench.submit(login_request(1, "bob")).expect("taken");
     bench.configure(Vec::new());
-    let all = bench.seconds(1);
+    let all = bench.run_for_seconds(1);
     assert!(
         all.contains(&Output::Unanswered {
             token: 1,
@@ -645,18 +648,18 @@ fn whose_last_server_is_taken_away_hears_so() {
 
 #[test]
 fn a_suspect_server_is_tried_again() {
-    let mut bench = Bench::new(vec![server(1, 1), server(2, 2)]);
+    let mut bench = ClientFixture::new(vec![server(1, 1), server(2, 2)]);
     for token in 0..3 {
-        bench.ask(ask(token, "bob")).expect("taken");
+        bench.submit(login_request(token, "bob")).expect("taken");
     }
-    bench.seconds(3);
+    bench.run_for_seconds(3);
     (0..3).for_each(|token| bench.client.forget(token));
     assert_eq!(bench.health(), ["suspect", "alive"]);
-    bench.seconds(31);
-    bench.ask(ask(8, "ada")).expect("taken");
+    bench.run_for_seconds(31);
+    bench.submit(login_request(8, "ada")).expect("taken");
     let asked = bench.sent().remove(0);
     assert_eq!(to_host(&asked), 1);
-    bench.ask(ask(9, "eve")).expect("taken");
+    bench.submit(login_request(9, "eve")).expect("taken");
     assert_eq!(to_host(&bench.sent()[0]), 2, "one at a time");
     bench.reply(&asked, Code::ACCESS_ACCEPT, signed);
     assert_eq!(bench.health(), ["alive", "alive"]);

@@ -16,7 +16,7 @@ const INTERVAL: Duration = Duration::from_secs(30);
 
 impl Client {
     /// Starts the watchdog of a TLS server, unless it is already running.
-    pub(super) fn watch(&mut self, now: Duration, id: EndpointId) {
+    pub(super) fn start_watchdog(&mut self, now: Duration, id: EndpointId) {
         let Some(endpoint) = self.endpoints.get_mut(&id) else {
             return;
         };
@@ -29,7 +29,7 @@ impl Client {
     }
 
     /// Stops the watchdog after a disconnect. The next request reconnects and restarts it.
-    pub(super) fn unwatch(&mut self, id: EndpointId) {
+    pub(super) fn stop_watchdog(&mut self, id: EndpointId) {
         let Some(endpoint) = self.endpoints.get_mut(&id) else {
             return;
         };
@@ -41,15 +41,15 @@ impl Client {
         }
     }
 
-    pub(super) fn on_watch_timer(&mut self, now: Duration, random: Random<'_>, id: EndpointId) {
+    pub(super) fn on_watchdog_timer(&mut self, now: Duration, random: Random<'_>, id: EndpointId) {
         let Some(endpoint) = self.endpoints.get_mut(&id) else {
             return;
         };
         endpoint.watch_at = None;
-        let is_quiet = !endpoint.heard_since(now.saturating_sub(INTERVAL));
+        let is_quiet = !endpoint.has_replied_since(now.saturating_sub(INTERVAL));
         if let Some(slot) = endpoint.ping.take() {
             if is_quiet {
-                return self.redial(now, id, slot.socket);
+                return self.reset_connection(now, id, slot.socket);
             }
             // The server ignored the probe, but it answers requests.
             endpoint.release(slot);
@@ -60,11 +60,11 @@ impl Client {
                 endpoint.ping = ping;
             }
         }
-        self.watch(now, id);
+        self.start_watchdog(now, id);
     }
 
     /// Closes a connection. Its pending requests are retried on another one.
-    pub(super) fn redial(&mut self, now: Duration, id: EndpointId, socket: u16) {
+    pub(super) fn reset_connection(&mut self, now: Duration, id: EndpointId, socket: u16) {
         self.outputs.push_back(Output::Redial { endpoint: id, socket });
         self.handle_disconnected(now, id, socket);
     }

@@ -8,7 +8,7 @@ use holdfast_lns::subscriber_profile::{Assignment, PrefixAssignment, Profile, Ro
 use ipnet::{Ipv4Net, Ipv6Net};
 
 use super::routes::{OTHER_VRF, route4, route6};
-use crate::radius::attribute_results::{Finding, Outcome};
+use crate::radius::attribute_results::{AttributeResult, Outcome};
 use crate::radius::items::Item;
 use crate::radius::{Attribute, WrongValue};
 
@@ -23,13 +23,13 @@ pub const USER_PICKS: Ipv4Addr = Ipv4Addr::BROADCAST;
 pub const NO_IPV4: Ipv4Addr = Ipv4Addr::UNSPECIFIED;
 
 const NOT_A_HOST: &str = "must be a valid host address";
-const MISFIT: &str =
+const INCONSISTENT_IPV6_ADDRESS: &str =
     "must agree with Framed-IPv6-Prefix and Framed-Interface-Id, and its last 64 bits must not be zero";
 
 /// Collects the address attributes that depend on each other. Each `usize` is the attribute's index in the
 /// results.
 #[derive(Debug, Default)]
-pub struct Network {
+pub struct AddressCollector {
     address: Option<(Ipv4Addr, usize)>,
     netmask: Option<(Ipv4Addr, usize)>,
     address6: Option<(Ipv6Addr, usize)>,
@@ -38,12 +38,12 @@ pub struct Network {
     mtu: u16,
 }
 
-impl Network {
+impl AddressCollector {
     /// Returns the profile for a reply with only this attribute, or `None` if its value is invalid.
-    pub fn read_alone(item: &Item<'_>, kind: Kind) -> Option<Profile> {
+    pub fn profile_from_attribute(item: &Item<'_>, kind: Kind) -> Option<Profile> {
         let (mut network, mut profile) = (Self::default(), Profile::default());
         let outcome = network.take(0, &item.value, kind, &mut profile);
-        let mut findings = [Finding {
+        let mut findings = [AttributeResult {
             item: item.clone(),
             outcome,
         }];
@@ -53,7 +53,7 @@ impl Network {
 
     /// Applies one attribute. `place` is its index in the results.
     pub fn take(&mut self, place: usize, a: &Attribute<'_>, kind: Kind, profile: &mut Profile) -> Outcome {
-        self.try_take(place, a, kind, profile)
+        self.try_apply(place, a, kind, profile)
             .unwrap_or_else(|wrong| match kind {
                 // The named pool may be a walled garden, so falling back to the default pool could lift a
                 // restriction.
@@ -63,7 +63,7 @@ impl Network {
             })
     }
 
-    fn try_take(
+    fn try_apply(
         &mut self,
         place: usize,
         a: &Attribute<'_>,
@@ -105,12 +105,12 @@ impl Network {
     }
 
     /// Resolves the settings that depend on several attributes, and updates those attributes' outcomes.
-    pub fn finish(self, profile: &mut Profile, findings: &mut [Finding<'_>]) {
+    pub fn finish(self, profile: &mut Profile, findings: &mut [AttributeResult<'_>]) {
         profile.service.mtu = self.mtu;
         if let Some((address, place)) = self.address6
             && !set_address6(profile, address)
         {
-            findings[place].outcome = Outcome::Invalid(MISFIT);
+            findings[place].outcome = Outcome::Invalid(INCONSISTENT_IPV6_ADDRESS);
         }
         if let Some(pool) = self.stateful_pool {
             profile

@@ -45,9 +45,9 @@ rate_up = "40M"
 const FORWARD: &str = "[aaa]\nforward = true";
 
 /// Vendor ID (0 for a standard attribute), type and value.
-type Sent<'a> = (u32, u8, &'a [u8]);
+type RawAttribute<'a> = (u32, u8, &'a [u8]);
 
-fn pair(text: &str) -> Sent<'_> {
+fn cisco_av_pair(text: &str) -> RawAttribute<'_> {
     (9, 1, text.as_bytes())
 }
 
@@ -59,7 +59,7 @@ struct Login {
     reported: Vec<String>,
 }
 
-fn login(more: &str, attributes: &[Sent<'_>]) -> Login {
+fn login(more: &str, attributes: &[RawAttribute<'_>]) -> Login {
     let config = Config::parse(Path::new("h.toml"), &format!("{BASE}\n{more}"), []).expect("valid");
     let policies = Policies::of(&config);
     let mut builder = Builder::new(Code::ACCESS_ACCEPT, 1);
@@ -70,7 +70,7 @@ fn login(more: &str, attributes: &[Sent<'_>]) -> Login {
         };
     }
     let bytes = builder.finish_reply(b"s", &[0; 16]).expect("it fits");
-    let asked = Asked {
+    let asked = AccessRequestInfo {
         name: b"bob",
         user: "bob",
         ms_chap: false,
@@ -87,7 +87,7 @@ fn login(more: &str, attributes: &[Sent<'_>]) -> Login {
     };
     let reading = read(&Packet::parse(&bytes).expect("well-formed"), &asked);
     let is_reported =
-        |finding: &&Finding<'_>| matches!(finding.outcome, Outcome::Ignored(_) | Outcome::Invalid(_));
+        |finding: &&AttributeResult<'_>| matches!(finding.outcome, Outcome::Ignored(_) | Outcome::Invalid(_));
     let reported = reading.findings.iter().filter(is_reported);
     let reported = reported.map(|finding| finding.item.name.to_string()).collect();
     let profile = match reading.decision {
@@ -152,7 +152,7 @@ impl Login {
     }
 
     #[track_caller]
-    fn is_rejected_for(&self, attribute: &str) {
+    fn assert_rejected_for(&self, attribute: &str) {
         let why = self.profile.as_ref().expect_err("rejected");
         assert!(why.starts_with(&format!("{attribute}: ")), "{why}");
     }
@@ -165,25 +165,30 @@ const INTERNET6: &str = "2001:db8:ffff::1";
 #[test]
 fn a_named_access_list_applies_in_its_direction() {
     for (sent, expected) in [
-        (&[pair("ip:inacl=garden")][..], (false, true)),
-        (&[pair("ip:outacl=garden")], (true, false)),
+        (&[cisco_av_pair("ip:inacl=garden")][..], (false, true)),
+        (&[cisco_av_pair("ip:outacl=garden")], (true, false)),
         (
-            &[pair("lcp:interface-config=ip access-group garden in")],
+            &[cisco_av_pair("lcp:interface-config=ip access-group garden in")],
             (false, true),
         ),
         (
-            &[pair(
+            &[cisco_av_pair(
                 "lcp:interface-config#1=ip unnumbered Lo0\nip access-group garden out",
             )],
             (true, false),
         ),
         (
-            &[pair("lcp:interface-config=ipv4 access-group garden ingress")],
+            &[cisco_av_pair(
+                "lcp:interface-config=ipv4 access-group garden ingress",
+            )],
             (false, true),
         ),
         (&[(0, 11, b"garden.in")], (false, true)),
         (&[(0, 11, b"garden.out")], (true, false)),
-        (&[(0, 11, b"garden.in"), pair("ip:outacl=garden")], (false, false)),
+        (
+            &[(0, 11, b"garden.in"), cisco_av_pair("ip:outacl=garden")],
+            (false, false),
+        ),
         (&[(14988, 19, b"garden")], (false, false)),
     ] {
         let login = login("", sent);
@@ -191,38 +196,44 @@ fn a_named_access_list_applies_in_its_direction() {
         assert_eq!(login.passes(INTERNET), expected, "{sent:?}");
         assert_eq!(login.passes(INTERNET6), expected, "IPv6 is no way out: {sent:?}");
     }
-    let both = login("", &[pair("ip:inacl=garden"), pair("ip:outacl=garden")]);
+    let both = login(
+        "",
+        &[
+            cisco_av_pair("ip:inacl=garden"),
+            cisco_av_pair("ip:outacl=garden"),
+        ],
+    );
     assert_eq!(both.accepted().service.filters, ["garden"]);
 }
 
 #[test]
-fn a_filter_whose_name_has_a_suffix_wins_over_the_suffix() {
+fn exact_filter_name_takes_precedence_over_a_scope_suffix() {
     let more = "[[filter]]\nname = \"mail.in\"\nrules = [\"deny both tcp from any to any 25\"]";
-    for sent in [(0, 11, &b"mail.in"[..]), pair("ip:inacl=mail")] {
+    for sent in [(0, 11, &b"mail.in"[..]), cisco_av_pair("ip:inacl=mail")] {
         assert_eq!(login(more, &[sent]).passes(INTERNET), (false, false));
     }
 }
 
 #[test]
-fn the_entries_of_an_access_list_apply_in_their_order_and_deny_the_rest() {
+fn acl_entries_apply_in_sequence_order_with_an_implicit_deny() {
     let garden = login(
         "",
         &[
-            pair("ip:inacl#10=deny ip any any"),
-            pair("ip:inacl#9=permit ip any host 192.0.2.80"),
+            cisco_av_pair("ip:inacl#10=deny ip any any"),
+            cisco_av_pair("ip:inacl#9=permit ip any host 192.0.2.80"),
         ],
     );
     assert_eq!(
         [PORTAL, INTERNET, INTERNET6].map(|far| garden.passes(far)),
         [(true, true), (false, true), (false, true)]
     );
-    let only_denies = login("", &[pair("ip:outacl#1=deny udp any any")]);
+    let only_denies = login("", &[cisco_av_pair("ip:outacl#1=deny udp any any")]);
     assert_eq!(only_denies.passes(INTERNET), (true, false));
     let no_mail = login(
         "",
         &[
-            pair("ip:inacl#1=deny tcp any any eq smtp"),
-            pair("ip:inacl#2=permit ip any any"),
+            cisco_av_pair("ip:inacl#1=deny tcp any any eq smtp"),
+            cisco_av_pair("ip:inacl#2=permit ip any any"),
         ],
     );
     assert_eq!(no_mail.passes(INTERNET6), (false, true));
@@ -230,14 +241,17 @@ fn the_entries_of_an_access_list_apply_in_their_order_and_deny_the_rest() {
 
 #[test]
 fn each_address_family_may_have_its_own_access_list() {
-    let open = pair("ip:inacl#1=permit ip any any");
+    let open = cisco_av_pair("ip:inacl#1=permit ip any any");
     for v6 in [
-        pair("ipv6:inacl=garden6"),
-        pair("ipv6:inacl#1=permit ipv6 any host 2001:db8::80"),
+        cisco_av_pair("ipv6:inacl=garden6"),
+        cisco_av_pair("ipv6:inacl#1=permit ipv6 any host 2001:db8::80"),
     ] {
         for (v4, internet) in [
-            (&[pair("ip:inacl=garden")][..], false),
-            (&[pair("ip:inacl#1=permit ip any host 192.0.2.80")], false),
+            (&[cisco_av_pair("ip:inacl=garden")][..], false),
+            (
+                &[cisco_av_pair("ip:inacl#1=permit ip any host 192.0.2.80")],
+                false,
+            ),
             (&[open], true),
             (&[], true),
         ] {
@@ -249,30 +263,30 @@ fn each_address_family_may_have_its_own_access_list() {
 }
 
 #[test]
-fn a_restriction_that_cannot_be_applied_rejects_the_login_by_name() {
+fn inapplicable_restriction_rejects_the_login_and_names_the_attribute() {
     for (sent, attribute) in [
-        (pair("ip:inacl=nowhere"), "Cisco-AVPair ip:inacl"),
+        (cisco_av_pair("ip:inacl=nowhere"), "Cisco-AVPair ip:inacl"),
         (
-            pair("ip:outacl#1=permit ip any any dscp ef"),
+            cisco_av_pair("ip:outacl#1=permit ip any any dscp ef"),
             "Cisco-AVPair ip:outacl",
         ),
         (
-            pair("lcp:interface-config=ip access-group garden"),
+            cisco_av_pair("lcp:interface-config=ip access-group garden"),
             "Cisco-AVPair lcp:interface-config=ip access-group",
         ),
         (
-            pair("lcp:interface-config=ip unnumbered Lo0\\nip vrf forwarding a"),
+            cisco_av_pair("lcp:interface-config=ip unnumbered Lo0\\nip vrf forwarding a"),
             "Cisco-AVPair lcp:interface-config=ip vrf",
         ),
-        (pair("subscriber:vrf-id*a"), "Cisco-AVPair ip:vrf-id"),
+        (cisco_av_pair("subscriber:vrf-id*a"), "Cisco-AVPair ip:vrf-id"),
         (
-            pair("ip:qos-policy-out=add-class(sub,(class-default,p2p),shape(64000))"),
+            cisco_av_pair("ip:qos-policy-out=add-class(sub,(class-default,p2p),shape(64000))"),
             "Cisco-AVPair ip:qos-policy-out",
         ),
-        (pair("ipv4:vrf-name=a"), "Cisco-AVPair ipv4:vrf-name"),
-        (pair("ipv4:ipv4-inacl=nowhere"), "Cisco-AVPair ip:inacl"),
+        (cisco_av_pair("ipv4:vrf-name=a"), "Cisco-AVPair ipv4:vrf-name"),
+        (cisco_av_pair("ipv4:ipv4-inacl=nowhere"), "Cisco-AVPair ip:inacl"),
         (
-            pair("lcp:interface-config=mtu 1492; ip access-g garden in"),
+            cisco_av_pair("lcp:interface-config=mtu 1492; ip access-g garden in"),
             "Cisco-AVPair lcp:interface-config=ip access-g",
         ),
         ((0, 11, b"nowhere.in"), "Filter-Id"),
@@ -282,16 +296,16 @@ fn a_restriction_that_cannot_be_applied_rejects_the_login_by_name() {
         ((311, 7, &[0, 0, 0, 3]), "MS-MPPE-Encryption-Policy"),
         ((0, 26, b"\0\0\0\x09\x01\x63ip:inacl=garden"), "Attr-26.9"),
     ] {
-        login("", &[sent]).is_rejected_for(attribute);
+        login("", &[sent]).assert_rejected_for(attribute);
         let ignored = login(&format!("[aaa]\nignore_attributes = [{attribute:?}]"), &[sent]);
         assert_eq!(ignored.passes(INTERNET), (true, true), "{attribute}");
         assert!(!ignored.reported.iter().any(|name| name == attribute));
     }
     let two_lists = [
         (0, 92, &b"deny in tcp from any to any 25"[..]),
-        pair("ip:inacl#1=permit ip any any"),
+        cisco_av_pair("ip:inacl#1=permit ip any any"),
     ];
-    login("", &two_lists).is_rejected_for("Cisco-AVPair ip:inacl");
+    login("", &two_lists).assert_rejected_for("Cisco-AVPair ip:inacl");
 }
 
 #[test]
@@ -304,16 +318,18 @@ fn every_unsupported_attribute_of_the_table_rejects_the_login() {
             key => format!("{key}=required"),
         };
         let sent = (known.vendor.unwrap_or(0), known.kind, value.as_bytes());
-        login("", &[sent]).is_rejected_for(format!("{} {}", known.name, known.key).trim());
+        login("", &[sent]).assert_rejected_for(format!("{} {}", known.name, known.key).trim());
     }
 }
 
 #[test]
-fn mppe_is_required_or_offered_as_asked_and_weak_keys_reject_the_login() {
+fn mppe_mode_follows_the_reply_and_weak_keys_reject_the_login() {
     use holdfast_ppp::mppe::Mode;
-    let (allowed, required): (Sent<'_>, Sent<'_>) = ((311, 7, &[0, 0, 0, 1]), (311, 7, &[0, 0, 0, 2]));
-    let (only_40, both): (Sent<'_>, Sent<'_>) = ((311, 8, &[0, 0, 0, 2]), (311, 8, &[0, 0, 0, 6]));
-    let command = |text| [pair(text)];
+    let (allowed, required): (RawAttribute<'_>, RawAttribute<'_>) =
+        ((311, 7, &[0, 0, 0, 1]), (311, 7, &[0, 0, 0, 2]));
+    let (only_40, both): (RawAttribute<'_>, RawAttribute<'_>) =
+        ((311, 8, &[0, 0, 0, 2]), (311, 8, &[0, 0, 0, 6]));
+    let command = |text| [cisco_av_pair(text)];
     for (sent, mode) in [
         (&[allowed, both][..], None),
         (&[allowed, only_40], None),
@@ -330,13 +346,13 @@ fn mppe_is_required_or_offered_as_asked_and_weak_keys_reject_the_login() {
     ] {
         assert_eq!(login("", sent).accepted().mppe, mode, "{sent:?}");
     }
-    login("", &[only_40, required]).is_rejected_for("MS-MPPE-Encryption-Types");
+    login("", &[only_40, required]).assert_rejected_for("MS-MPPE-Encryption-Types");
     login("", &command("lcp:interface-config=ppp encrypt mppe 40 required"))
-        .is_rejected_for("Cisco-AVPair lcp:interface-config=ppp encrypt");
+        .assert_rejected_for("Cisco-AVPair lcp:interface-config=ppp encrypt");
 }
 
 #[test]
-fn what_has_no_effect_is_reported() {
+fn ignored_attributes_are_reported() {
     for (sent, attribute) in [
         ((0, 62, &[0, 0, 0, 1][..]), "Port-Limit"),
         ((0, 200, b"?"), "Attr-200"),
@@ -346,9 +362,9 @@ fn what_has_no_effect_is_reported() {
         ((14988, 17, &[0; 4]), "Mikrotik-Total-Limit"),
         ((4874, 1, b"default"), "ERX-Virtual-Router-Name"),
         ((311, 8, &[0, 0, 0, 2]), "MS-MPPE-Encryption-Types"),
-        (pair("shell:priv-lvl=15"), "Cisco-AVPair shell:priv-lvl"),
+        (cisco_av_pair("shell:priv-lvl=15"), "Cisco-AVPair shell:priv-lvl"),
         (
-            pair("vpdn:ip-addresses=192.0.2.1"),
+            cisco_av_pair("vpdn:ip-addresses=192.0.2.1"),
             "Cisco-AVPair vpdn:ip-addresses",
         ),
         ((0, 67, b"192.0.2.1"), "Tunnel-Server-Endpoint"),
@@ -360,12 +376,12 @@ fn what_has_no_effect_is_reported() {
 }
 
 #[test]
-fn rate_limits_of_every_vendor() {
+fn rate_limits_of_every_vendor_are_applied() {
     let [one, two, kilo, two_kilo, zero] =
         [MEGA, 2 * MEGA, 1_000, 2_000, 0].map(|rate| (rate as u32).to_be_bytes());
     let lines =
         "lcp:interface-config=rate-limit input 1000000 8000 8000\\nrate-limit output 2000000 8000 8000";
-    let cases: [&[Sent<'_>]; 13] = [
+    let cases: [&[RawAttribute<'_>]; 13] = [
         &[(2011, 2, &one), (2011, 3, &two), (2011, 6, &two)],
         &[(529, 197, &one), (529, 255, &two)],
         &[(0, 255, &two), (0, 197, &one)],
@@ -374,21 +390,21 @@ fn rate_limits_of_every_vendor() {
         &[(14559, 4, &kilo), (14559, 5, &two_kilo)],
         &[(9, 250, b"QU;1000000;D;2000000")],
         &[
-            pair("qos-policy-in=add-class(sub,(class-default),police(1000000))"),
-            pair("ip:qos-policy-out=add-class(sub, (class-default), shape(2000000))"),
+            cisco_av_pair("qos-policy-in=add-class(sub,(class-default),police(1000000))"),
+            cisco_av_pair("ip:qos-policy-out=add-class(sub, (class-default), shape(2000000))"),
         ],
-        &[pair(lines)],
+        &[cisco_av_pair(lines)],
         &[
-            pair(lines),
-            pair("lcp:interface-config=rate-limit output 9000000 8000 8000"),
-        ],
-        &[
-            pair("lcp:interface-config=rate-limit output access-group 101 100000000 8000 8000"),
-            pair(lines),
+            cisco_av_pair(lines),
+            cisco_av_pair("lcp:interface-config=rate-limit output 9000000 8000 8000"),
         ],
         &[
-            pair("lcp:interface-config#1=service-policy input 1000"),
-            pair("lcp:interface-config#2=traffic-shape rate 2000000"),
+            cisco_av_pair("lcp:interface-config=rate-limit output access-group 101 100000000 8000 8000"),
+            cisco_av_pair(lines),
+        ],
+        &[
+            cisco_av_pair("lcp:interface-config#1=service-policy input 1000"),
+            cisco_av_pair("lcp:interface-config#2=traffic-shape rate 2000000"),
         ],
         &[(14988, 8, b"1M/2M"), (14122, 8, &zero), (529, 197, &zero)],
     ];
@@ -400,15 +416,16 @@ fn rate_limits_of_every_vendor() {
         login("", &[(529, 197, &one), (529, 255, &zero)]).rates(),
         (0, 1_000)
     );
-    assert_eq!(login("", &[pair("throttle=512")]).rates(), (512, 512));
-    let group = pair("lcp:interface-config=rate-limit output access-group 101 1000000 8000 8000");
+    assert_eq!(login("", &[cisco_av_pair("throttle=512")]).rates(), (512, 512));
+    let group = cisco_av_pair("lcp:interface-config=rate-limit output access-group 101 1000000 8000 8000");
     let alone = login("", &[group]);
     assert_eq!((alone.rates(), alone.reported.len()), ((1_000, 0), 1));
-    login("", &[pair(lines), group]).is_rejected_for("Cisco-AVPair lcp:interface-config=rate-limit");
+    login("", &[cisco_av_pair(lines), group])
+        .assert_rejected_for("Cisco-AVPair lcp:interface-config=rate-limit");
 }
 
 #[test]
-fn no_attribute_is_lost_to_another_without_a_report() {
+fn overridden_attributes_are_reported() {
     let rates = [(0, 11, &b"10000/2000"[..]), (14988, 8, b"1M/1M")];
     let last = login("", &rates);
     assert_eq!(
@@ -420,7 +437,10 @@ fn no_attribute_is_lost_to_another_without_a_report() {
         (configured.rates(), configured.reported),
         ((10_000, 2_000), vec!["Mikrotik-Rate-Limit".to_owned()])
     );
-    let policies = login("", &[(9, 37, b"100M"), pair("ip:sub-qos-policy-in=garden")]);
+    let policies = login(
+        "",
+        &[(9, 37, b"100M"), cisco_av_pair("ip:sub-qos-policy-in=garden")],
+    );
     assert_eq!(
         (policies.rates(), policies.passes(INTERNET)),
         ((100_000, 40_000), (false, false))
@@ -428,7 +448,7 @@ fn no_attribute_is_lost_to_another_without_a_report() {
 }
 
 #[test]
-fn a_configured_name_wins_over_a_number() {
+fn numeric_value_that_is_a_configured_name_is_not_parsed_as_a_rate() {
     let filter = login("", &[(0, 11, b"101")]);
     assert_eq!(
         (filter.rates(), filter.passes(INTERNET)),
@@ -440,7 +460,7 @@ fn a_configured_name_wins_over_a_number() {
 }
 
 #[test]
-fn a_rate_attribute_replaces_the_usual_reading() {
+fn rate_attribute_setting_overrides_the_default_interpretation() {
     let ten = 10_u32.to_be_bytes();
     for (keys, sent, expected) in [
         (
@@ -484,7 +504,7 @@ fn a_rate_attribute_replaces_the_usual_reading() {
         ),
         (
             "name = \"ip:qos-policy-out\"",
-            pair("qos-policy-out=add-class(sub,(class-default),shape(2000))"),
+            cisco_av_pair("qos-policy-out=add-class(sub,(class-default),shape(2000))"),
             (2_000, 0),
         ),
     ] {
@@ -494,11 +514,11 @@ fn a_rate_attribute_replaces_the_usual_reading() {
             "{keys}"
         );
     }
-    login("[[rate_attribute]]\nname = \"200\"", &[(0, 200, b"1,2000/2000")]).is_rejected_for("Attr-200");
+    login("[[rate_attribute]]\nname = \"200\"", &[(0, 200, b"1,2000/2000")]).assert_rejected_for("Attr-200");
 }
 
 #[test]
-fn the_default_policy_is_for_subscribers_without_one() {
+fn default_policy_applies_if_the_reply_names_none() {
     let more = "[[policy]]\nname = \"basic\"\nrate_down = \"2M\"\nrate_up = \"1M\"\n[aaa]\ndefault_policy = \"basic\"";
     assert_eq!(login(more, &[]).rates(), (2_000, 1_000));
     assert_eq!(
@@ -532,12 +552,19 @@ fn a_request_for_tunnelling_is_never_served_locally() {
             login.profile
         );
     }
-    login(FORWARD, &[pair("ip-addresses=192.0.2.1")]).is_rejected_for("Cisco-AVPair ip-addresses");
-    login(FORWARD, &[(0, 26, b"\0\0\x13\x0a\x40\x02")]).is_rejected_for("ERX-Tunnel-Group");
+    login(FORWARD, &[cisco_av_pair("ip-addresses=192.0.2.1")])
+        .assert_rejected_for("Cisco-AVPair ip-addresses");
+    login(FORWARD, &[(0, 26, b"\0\0\x13\x0a\x40\x02")]).assert_rejected_for("ERX-Tunnel-Group");
     let endpoint = (0, 67, &b"192.0.2.1"[..]);
-    login(FORWARD, &[endpoint, (0, 64, &[0, 0, 0, 1])]).is_rejected_for("Tunnel-Type");
-    login(FORWARD, &[pair("vpdn:tunnel-id=a"), pair("vpdn:ip-addresses=?")])
-        .is_rejected_for("Cisco-AVPair vpdn:ip-addresses");
+    login(FORWARD, &[endpoint, (0, 64, &[0, 0, 0, 1])]).assert_rejected_for("Tunnel-Type");
+    login(
+        FORWARD,
+        &[
+            cisco_av_pair("vpdn:tunnel-id=a"),
+            cisco_av_pair("vpdn:ip-addresses=?"),
+        ],
+    )
+    .assert_rejected_for("Cisco-AVPair vpdn:ip-addresses");
     let on_purpose = login(
         &format!("{FORWARD}\nignore_attributes = [\"Tunnel-Server-Endpoint\"]"),
         &[endpoint],
@@ -546,14 +573,14 @@ fn a_request_for_tunnelling_is_never_served_locally() {
 }
 
 #[test]
-fn a_switched_session_is_not_checked_like_a_local_one() {
+fn switched_session_ignores_attributes_for_local_service() {
     let sent = [
         (0, 67, &b"192.0.2.1"[..]),
         (0, 6, &[0, 0, 0, 5]),
         (0, 27, &[0, 0, 0, 60]),
         (0, 8, &[0; 4]),
         (0, 11, b"nowhere"),
-        pair("ip:vrf-id=a"),
+        cisco_av_pair("ip:vrf-id=a"),
     ];
     let switched = login(FORWARD, &sent);
     assert_eq!(

@@ -6,7 +6,7 @@ use holdfast_ppp::mppe::{Keys, Mode};
 use zeroize::Zeroizing;
 
 use crate::radius::Attribute;
-use crate::radius::attribute_results::{Finding, Outcome};
+use crate::radius::attribute_results::{AttributeResult, Outcome};
 
 /// The values of MS-MPPE-Encryption-Policy.
 pub const ALLOWED: u32 = 1;
@@ -19,7 +19,7 @@ const OTHER_MODE: &str = "Holdfast supports only stateless MPPE with 128-bit key
 
 /// Collects the MPPE attributes of one reply.
 #[derive(Default)]
-pub(super) struct Draft {
+pub(super) struct MppeCollector {
     mode: Option<Mode>,
     send: Option<Zeroizing<[u8; 16]>>,
     receive: Option<Zeroizing<[u8; 16]>>,
@@ -27,8 +27,8 @@ pub(super) struct Draft {
     excluding: Option<usize>,
 }
 
-impl Draft {
-    pub(super) fn take(&mut self, place: usize, a: &Attribute<'_>, kind: Mppe) -> Outcome {
+impl MppeCollector {
+    pub(super) fn add_attribute(&mut self, place: usize, a: &Attribute<'_>, kind: Mppe) -> Outcome {
         let (mode, is_supported) = match (kind, a.u32()) {
             // Servers send this with every MS-CHAPv2 login, so it must not turn MPPE on.
             (Mppe::Policy, Ok(ALLOWED)) => (None, true),
@@ -37,8 +37,8 @@ impl Draft {
                 return Outcome::Rejected("must be Encryption-Allowed or Encryption-Required");
             }
             (Mppe::Types, types) => (None, types.is_ok_and(|types| types & TYPE_128 != 0)),
-            (Mppe::Command, _) => command(&String::from_utf8_lossy(a.value).to_lowercase()),
-            (Mppe::Key(direction), _) => return self.take_key(a, direction),
+            (Mppe::Command, _) => parse_ppp_encrypt(&String::from_utf8_lossy(a.value).to_lowercase()),
+            (Mppe::Key(direction), _) => return self.add_key(a, direction),
         };
         self.mode = self.mode.max(mode);
         if !is_supported {
@@ -49,7 +49,7 @@ impl Draft {
 
     /// Stores a key. The RADIUS client has already decrypted the value to a zero salt, the length and the
     /// key.
-    fn take_key(&mut self, a: &Attribute<'_>, direction: Direction) -> Outcome {
+    fn add_key(&mut self, a: &Attribute<'_>, direction: Direction) -> Outcome {
         let Some(key) = a.value.strip_prefix(&[0, 0, 16]).and_then(<[u8]>::first_chunk) else {
             return Outcome::Invalid("must be an encrypted key of 16 bytes");
         };
@@ -62,7 +62,7 @@ impl Draft {
 
     /// Stores the mode and the keys in the profile. A session that requires MPPE but has no keys is rejected
     /// later.
-    pub(super) fn finish(self, profile: &mut Profile, findings: &mut [Finding<'_>]) {
+    pub(super) fn finish(self, profile: &mut Profile, findings: &mut [AttributeResult<'_>]) {
         profile.mppe = self.mode;
         match (self.excluding, self.mode) {
             (Some(place), Some(Mode::Required)) => findings[place].outcome = Outcome::Rejected(OTHER_MODE),
@@ -81,7 +81,7 @@ impl Draft {
 
 /// Parses the arguments of `ppp encrypt`: `mppe {auto | 40 | 128} [passive | required] [stateful]`. IOS
 /// accepts abbreviations. Returns the mode, and whether the key length is supported.
-fn command(arguments: &str) -> (Option<Mode>, bool) {
+fn parse_ppp_encrypt(arguments: &str) -> (Option<Mode>, bool) {
     let has = |keyword: &str| arguments.split_whitespace().any(|word| keyword.starts_with(word));
     let mode = if has("required") {
         Mode::Required

@@ -6,23 +6,23 @@
 use holdfast_config::radius_attributes::Action;
 use holdfast_lns::subscriber_profile::NextLns;
 
-use crate::radius::attribute_results::{Finding, Outcome};
+use crate::radius::attribute_results::{AttributeResult, Outcome};
 use crate::radius::tunnel_attributes::{self, VPDN_KEYS};
 
-const SWITCHED_OFF: &str = "[aaa] forward is false, so the session is served locally";
+const SWITCHING_DISABLED: &str = "[aaa] forward is false, so the session is served locally";
 const NO_LNS: &str = "asks for tunnel switching, but the reply names no usable L2TP endpoint";
 const NOT_READ: &str = "tunnel switching does not use this attribute";
 
 /// Returns the next LNSs to try, if any, and sets the outcome of all tunnel attributes.
-pub fn read(findings: &mut [Finding<'_>], may_switch: bool) -> Vec<NextLns> {
-    let is_about_tunnels = |finding: &&mut Finding<'_>| {
+pub fn read(findings: &mut [AttributeResult<'_>], may_switch: bool) -> Vec<NextLns> {
+    let is_about_tunnels = |finding: &&mut AttributeResult<'_>| {
         matches!(finding.item.action, Action::Tunnel { .. }) && finding.outcome == Outcome::Applied
     };
     let mut findings: Vec<_> = findings.iter_mut().filter(is_about_tunnels).collect();
     if !may_switch {
         findings
             .iter_mut()
-            .for_each(|finding| finding.outcome = Outcome::Ignored(SWITCHED_OFF));
+            .for_each(|finding| finding.outcome = Outcome::Ignored(SWITCHING_DISABLED));
         return Vec::new();
     }
     let (next, wrong) = tunnel_attributes::read(findings.iter().map(|finding| finding.item.whole));

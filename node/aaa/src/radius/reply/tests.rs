@@ -12,10 +12,10 @@ use super::*;
 use crate::Policies;
 use crate::radius::Builder;
 
-fn asked() -> Asked<'static> {
+fn request_info() -> AccessRequestInfo<'static> {
     // With a fallback policy, every policy or filter name is accepted.
     static POLICIES: LazyLock<Policies> = LazyLock::new(|| Policies::new(&[], &[], Some("fallback")));
-    Asked {
+    AccessRequestInfo {
         name: b"bob",
         user: "bob",
         ms_chap: false,
@@ -29,34 +29,42 @@ fn asked() -> Asked<'static> {
 }
 
 /// Builds and interprets a reply. Returns the decision, and the attributes that were ignored as invalid.
-fn reading(code: Code, asked: &Asked<'_>, write: impl FnOnce(&mut Builder)) -> (Decision, Vec<String>) {
+fn interpret_reply(
+    code: Code,
+    asked: &AccessRequestInfo<'_>,
+    write: impl FnOnce(&mut Builder),
+) -> (Decision, Vec<String>) {
     let mut builder = Builder::new(code, 1);
     write(&mut builder);
     let octets = builder.finish_reply(b"s", &[0; 16]).expect("it fits");
-    let Reading { decision, findings } = read(&Packet::parse(&octets).expect("well-formed"), asked);
+    let ParsedReply { decision, findings } = read(&Packet::parse(&octets).expect("well-formed"), asked);
     let invalid = findings
         .iter()
         .filter(|finding| matches!(finding.outcome, Outcome::Invalid(_)));
     (decision, invalid.map(ToString::to_string).collect())
 }
 
-fn decide(code: Code, asked: &Asked<'_>, write: impl FnOnce(&mut Builder)) -> Result<Decision, String> {
-    match reading(code, asked, write).0 {
+fn decide(
+    code: Code,
+    asked: &AccessRequestInfo<'_>,
+    write: impl FnOnce(&mut Builder),
+) -> Result<Decision, String> {
+    match interpret_reply(code, asked, write).0 {
         Decision::Unusable(why) => Err(why),
         decision => Ok(decision),
     }
 }
 
 fn accept(write: impl FnOnce(&mut Builder)) -> Result<Profile, String> {
-    match decide(Code::ACCESS_ACCEPT, &asked(), write)? {
+    match decide(Code::ACCESS_ACCEPT, &request_info(), write)? {
         Decision::Accept(profile) => Ok(*profile),
         other => Err(format!("{other:?}")),
     }
 }
 
 /// Asserts that a reply is accepted, and returns its invalid attributes.
-fn passed_over(write: impl FnOnce(&mut Builder)) -> Vec<String> {
-    match reading(Code::ACCESS_ACCEPT, &asked(), write) {
+fn invalid_attributes(write: impl FnOnce(&mut Builder)) -> Vec<String> {
+    match interpret_reply(Code::ACCESS_ACCEPT, &request_info(), write) {
         (Decision::Accept(_), invalid) => invalid,
         other => panic!("{other:?}"),
     }
@@ -67,7 +75,7 @@ fn net(text: &str) -> IpNet {
 }
 
 #[test]
-fn an_empty_accept_is_an_address_of_the_first_pool() {
+fn empty_accept_assigns_from_the_default_pool() {
     let profile = accept(|_| {}).expect("accepted");
     assert_eq!(profile.ipv4, Some(Assignment::Pool(None)));
     assert_eq!(
@@ -79,7 +87,7 @@ fn an_empty_accept_is_an_address_of_the_first_pool() {
 
 // This test is long because one reply contains all known attributes.
 #[test]
-fn everything_of_the_reply_table() {
+fn all_known_reply_attributes_are_applied() {
     let profile = accept(|b| {
         b.text(1, "bob@isp")
             .u32(6, 2)
@@ -168,7 +176,7 @@ fn everything_of_the_reply_table() {
 }
 
 #[test]
-fn who_picks_the_address() {
+fn special_addresses_and_pool_attributes_select_a_pool() {
     for picks in [NAS_PICKS, USER_PICKS] {
         let profile = accept(|b| {
             b.ipv4(8, picks).text(88, "gold");
@@ -195,7 +203,7 @@ fn who_picks_the_address() {
 }
 
 #[test]
-fn prefixes_of_pools() {
+fn ipv6_pool_attributes_select_prefix_pools() {
     let profile = accept(|b| {
         b.text(100, "link").text(171, "pd");
     })
@@ -208,7 +216,7 @@ fn prefixes_of_pools() {
 }
 
 #[test]
-fn rates_of_vendors() {
+fn vendor_rate_attributes_are_applied() {
     let rates = |vendor: u32, pairs: &[(u8, &[u8])]| {
         let profile = accept(|b| {
             for (kind, value) in pairs {
@@ -253,9 +261,9 @@ fn rates_of_vendors() {
 
 /// An Accept with an unsupported Service-Type or Framed-Protocol is treated as a Reject.
 #[test]
-fn s_154_another_service_is_a_reject() {
+fn s_154_unsupported_service_is_treated_as_a_reject() {
     for (kind, value) in [(6, 1), (6, 8), (7, 2)] {
-        let decision = decide(Code::ACCESS_ACCEPT, &asked(), |b| {
+        let decision = decide(Code::ACCESS_ACCEPT, &request_info(), |b| {
             b.u32(kind, value).text(18, "no");
         });
         let Ok(Decision::Refuse(refusal)) = decision else {
@@ -268,7 +276,7 @@ fn s_154_another_service_is_a_reject() {
 
 /// Session-Timeout 0 means no limit, and an interim interval below the minimum is raised.
 #[test]
-fn s_156_timeouts_at_their_edges() {
+fn s_156_zero_timeouts_are_unlimited_and_short_interims_are_raised() {
     let profile = accept(|b| {
         b.u32(27, 0).u32(28, 0).u32(85, 1);
     })
@@ -288,12 +296,12 @@ fn s_156_timeouts_at_their_edges() {
 }
 
 /// A function that writes the reply, and the expected start of the error message.
-type Complaint<'a> = (&'a dyn Fn(&mut Builder), &'a str);
+type ErrorCase<'a> = (&'a dyn Fn(&mut Builder), &'a str);
 
 /// Ignoring any of these attributes would lift a restriction.
 #[test]
-fn a_limit_that_makes_no_sense_refuses_him_by_name() {
-    let cases: [Complaint<'_>; 5] = [
+fn invalid_limit_rejects_the_login_and_names_the_attribute() {
+    let cases: [ErrorCase<'_>; 5] = [
         (
             &|b| _ = b.octets(27, &[0; 3]),
             "Session-Timeout: must be 4 octets long",
@@ -319,7 +327,7 @@ fn a_limit_that_makes_no_sense_refuses_him_by_name() {
 }
 
 #[test]
-fn routes_as_databases_hold_them() {
+fn common_framed_route_formats_are_parsed() {
     let routes = |kind: u8, text: &str| {
         let routes = accept(|b| _ = b.text(kind, text)).expect("accepted").routes;
         routes
@@ -357,9 +365,9 @@ fn routes_as_databases_hold_them() {
 }
 
 #[test]
-fn what_does_no_harm_is_passed_over_by_name() {
+fn harmless_invalid_attributes_are_ignored_and_reported() {
     let wrong = |write: &dyn Fn(&mut Builder) -> &mut Builder| {
-        let named = passed_over(|b| {
+        let named = invalid_attributes(|b| {
             write(b);
         });
         assert_eq!(named.len(), 1, "{named:?}");
@@ -405,10 +413,10 @@ fn what_does_no_harm_is_passed_over_by_name() {
 }
 
 #[test]
-fn ms_chap_needs_its_proof() {
-    let ms_chap = Asked {
+fn ms_chap_accept_requires_a_valid_ms_chap2_success() {
+    let ms_chap = AccessRequestInfo {
         ms_chap: true,
-        ..asked()
+        ..request_info()
     };
     let proof = format!("S={}", "0123456789ABCDEF0123456789ABCDEF01234567");
     let accepted = decide(Code::ACCESS_ACCEPT, &ms_chap, |b| {
@@ -427,8 +435,8 @@ fn ms_chap_needs_its_proof() {
 }
 
 #[test]
-fn rejects_and_challenges() {
-    let rejected = decide(Code::ACCESS_REJECT, &asked(), |b| {
+fn rejects_and_challenges_refuse_the_login_with_their_message() {
+    let rejected = decide(Code::ACCESS_REJECT, &request_info(), |b| {
         b.text(18, "unpaid")
             .vendor(311, 2, b"\x07E=649 R=0 C=00 V=3 M=other");
     });
@@ -438,7 +446,7 @@ fn rejects_and_challenges() {
         why: None,
     };
     assert_eq!(rejected, Ok(Decision::Refuse(expected)));
-    let spoken = decide(Code::ACCESS_REJECT, &asked(), |b| {
+    let spoken = decide(Code::ACCESS_REJECT, &request_info(), |b| {
         b.vendor(311, 2, b"\x07E=648 R=0 V=3 M=expired");
     });
     let Ok(Decision::Refuse(refusal)) = spoken else {
@@ -448,14 +456,14 @@ fn rejects_and_challenges() {
         (refusal.message.as_slice(), refusal.ms_chap_error),
         (&b"expired"[..], Some(648))
     );
-    let challenged = decide(Code::ACCESS_CHALLENGE, &asked(), |b| {
+    let challenged = decide(Code::ACCESS_CHALLENGE, &request_info(), |b| {
         b.octets(24, b"state").text(18, "token?");
     });
     let Ok(Decision::Refuse(refusal)) = challenged else {
         panic!("{challenged:?}")
     };
     assert!(refusal.why.is_some_and(|why| why.contains("Access-Challenge")));
-    let overlong = decide(Code::ACCESS_REJECT, &asked(), |b| {
+    let overlong = decide(Code::ACCESS_REJECT, &request_info(), |b| {
         b.octets(18, &[b'x'; 200]).octets(18, &[b'y'; 200]);
     });
     let Ok(Decision::Refuse(refusal)) = overlong else {
@@ -465,12 +473,12 @@ fn rejects_and_challenges() {
 }
 
 #[test]
-fn rules_that_a_server_brings_along() {
+fn nas_filter_rules_are_reassembled_and_validated() {
     let (first, second) = (
         "permit in tcp from any to 192.0.2.1 80",
         "deny in ip from any to any",
     );
-    let rules = |fill: &dyn Fn(&mut Builder)| match decide(Code::ACCESS_ACCEPT, &asked(), fill) {
+    let rules = |fill: &dyn Fn(&mut Builder)| match decide(Code::ACCESS_ACCEPT, &request_info(), fill) {
         Ok(Decision::Accept(profile)) => Ok(profile.service.rules),
         Ok(other) => panic!("{other:?}"),
         Err(wrong) => Err(wrong.to_string()),
@@ -503,16 +511,16 @@ fn rules_that_a_server_brings_along() {
 
 proptest! {
     #[test]
-    fn any_cisco_pair_is_read(
+    fn arbitrary_cisco_pairs_do_not_panic(
         key in prop::sample::select(holdfast_config::radius_attributes::table::all().map(|(known, _)| known.key).filter(|key| !key.is_empty()).collect::<Vec<_>>()),
         words in "( ?(permit|deny|any|host|tcp|icmp|eq|range|input|output|in|add-class\\(sub,\\(|shape\\(|\\)|[0-9]{1,7}|10\\.0\\.0\\.[0-9]|\\PC)){0,9}",
     ) {
         let separator = if key.contains('=') { ' ' } else { '=' };
-        reading(Code::ACCESS_ACCEPT, &asked(), |b| _ = b.vendor(9, 1, format!("{key}{separator}{words}").as_bytes()));
+        interpret_reply(Code::ACCESS_ACCEPT, &request_info(), |b| _ = b.vendor(9, 1, format!("{key}{separator}{words}").as_bytes()));
     }
 
     #[test]
-    fn any_attributes_are_read(
+    fn arbitrary_attributes_do_not_panic(
         attributes in prop::collection::vec((1..=255_u8, prop::collection::vec(any::<u8>(), 1..=60)), 0..12),
         vendors in prop::collection::vec(
             (prop::sample::select(vec![9_u32, 311, 2011, 4874, 6527, 10055, 14122, 14988]), 0..=162_u8, prop::collection::vec(any::<u8>(), 0..=50)),
@@ -520,7 +528,7 @@ proptest! {
         ),
         ms_chap: bool,
     ) {
-        let asked = Asked { ms_chap, ..asked() };
+        let asked = AccessRequestInfo { ms_chap, ..request_info() };
         let _ = decide(Code::ACCESS_ACCEPT, &asked, |builder| {
             for (kind, value) in &attributes {
                 builder.octets(*kind, value);
@@ -533,7 +541,7 @@ proptest! {
 }
 
 #[test]
-fn ipv6_alone_and_ipv4_alone() {
+fn reply_can_select_ipv6_only_or_ipv4_only() {
     let none = Ipv4Addr::UNSPECIFIED;
     let profile = accept(|b| _ = b.ipv4(8, none).text(100, "links")).expect("accepted");
     assert_eq!(profile.ipv4, None);
@@ -578,7 +586,7 @@ fn an_ipv6_address_is_a_prefix_and_an_interface_id() {
         &|b| _ = b.ipv6(168, "2001:db8:7:9::".parse().expect("an address")),
     ];
     for write in misfits {
-        assert!(passed_over(write)[0].starts_with("Framed-IPv6-Address"));
+        assert!(invalid_attributes(write)[0].starts_with("Framed-IPv6-Address"));
     }
     // Stateful-IPv6-Address-Pool selects the link prefix pool, unless Framed-IPv6-Pool is present.
     let pool = |write: fn(&mut Builder)| accept(write).expect("accepted").link_prefix;
@@ -591,7 +599,7 @@ fn an_ipv6_address_is_a_prefix_and_an_interface_id() {
 }
 
 #[test]
-fn filters_and_policies_in_the_words_of_vendors() {
+fn vendor_filter_and_policy_attributes_are_applied() {
     let service = |write: &dyn Fn(&mut Builder)| accept(write).map(|profile| profile.service);
     for (vendor, up, down) in [(4874, 10, 11), (4874, 106, 107), (9, 57, 58)] {
         let service = service(&|b| _ = b.vendor(vendor, up, b"garden").vendor(vendor, down, b"garden"));

@@ -19,20 +19,20 @@ const FILTER_RULES_MAX: usize = 64;
 /// Maximum Cisco access list entries in one packet. A RADIUS packet can hardly hold more.
 const ENTRIES_MAX: usize = 128;
 
-type List = (Direction, Family);
+type AclKey = (Direction, Family);
 
 #[derive(Debug, Default)]
-pub struct Access {
+pub struct FilterCollector {
     names: Vec<(String, Scope)>,
     /// The entries of each Cisco access list, with their sequence numbers.
-    lists: BTreeMap<List, Vec<(u32, Entry)>>,
+    lists: BTreeMap<AclKey, Vec<(u32, Entry)>>,
     /// Index of the last access list entry in the results.
     last_entry: usize,
     /// The concatenated values of all NAS-Filter-Rule attributes, and their indexes in the results.
     filter_rules: (Vec<u8>, Vec<usize>),
 }
 
-impl Access {
+impl FilterCollector {
     pub fn add_name(&mut self, name: &str, scope: Scope) -> Result<(), &'static str> {
         let named = (name.to_owned(), scope);
         if !self.names.contains(&named) {
@@ -48,7 +48,7 @@ impl Access {
     pub fn add_entry(
         &mut self,
         place: usize,
-        list: List,
+        list: AclKey,
         sequence: Option<u32>,
         text: &str,
     ) -> Result<(), &'static str> {
@@ -109,7 +109,7 @@ impl Access {
 
     /// Returns the scopes that the Cisco access lists cover.
     pub fn lists(&self) -> Vec<Scope> {
-        let scope = |&(direction, family): &List| match self.has_ipv6_list(direction) {
+        let scope = |&(direction, family): &AclKey| match self.has_ipv6_list(direction) {
             true => Scope::of(direction, family),
             false => Scope::both_families(direction),
         };

@@ -8,7 +8,7 @@ use crate::radius::rate_formats::{self, CiscoLimit, Limit, Traffic};
 const WIDENED: &str = "Holdfast has no rate limits per access group, so this one applies to all traffic";
 const NOT_BINDING: &str = "limits only part of the traffic and is not below the rate limit of the session, \
     so it has no effect";
-const FOR_A_PART: &str = "Holdfast cannot rate-limit only part of a subscriber's traffic";
+const PARTIAL_LIMIT_UNSUPPORTED: &str = "Holdfast cannot rate-limit only part of a subscriber's traffic";
 
 const OVERRIDDEN: &str = "another attribute of the packet sets this rate limit";
 
@@ -23,7 +23,7 @@ pub struct Source {
 
 /// Collects the rate limits of one packet. The arrays are indexed by [`Direction`].
 #[derive(Debug, Default)]
-pub struct Rates {
+pub struct RateCollector {
     /// The attribute that is being read.
     pub source: Source,
     limits: [Option<Limit>; 2],
@@ -40,7 +40,7 @@ pub struct Rates {
     ascend: Vec<Limit>,
 }
 
-impl Rates {
+impl RateCollector {
     /// Sets the limit for a direction. A `[[rate_attribute]]` takes precedence, and otherwise the last
     /// attribute wins. A later 0 does not lift a limit, because servers for several router vendors often fill
     /// unused attributes with 0.
@@ -71,7 +71,7 @@ impl Rates {
         if line.traffic != Traffic::All {
             return self.partial.push((self.source.place, line));
         }
-        let lowest = rate_formats::lower(self.cisco[line.direction as usize], line.limit);
+        let lowest = rate_formats::stricter(self.cisco[line.direction as usize], line.limit);
         if lowest != line.limit {
             return self.overridden.push(self.source.place);
         }
@@ -113,7 +113,7 @@ impl Rates {
                     Outcome::Ignored(WIDENED)
                 }
                 Some(whole) if whole <= line.limit.rate => Outcome::Ignored(NOT_BINDING),
-                _ => Outcome::Rejected(FOR_A_PART),
+                _ => Outcome::Rejected(PARTIAL_LIMIT_UNSUPPORTED),
             };
             correct(place, outcome);
         }

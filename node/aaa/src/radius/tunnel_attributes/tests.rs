@@ -21,7 +21,7 @@ fn read_built(build: impl FnOnce(&mut Builder) -> &mut Builder) -> (Vec<NextLns>
     let bytes = reveal_salted(&packet, SECRET, &REQUEST);
     let items = items(&Packet::parse(&bytes).expect("as long as before"));
     let (next, wrong) = read(items.iter().map(|item| item.whole));
-    let of_attribute = |(place, expected): Wrong| items[place].whole.wrong(expected);
+    let of_attribute = |(place, expected): InvalidAttribute| items[place].whole.wrong(expected);
     (next, wrong.into_iter().map(of_attribute).collect())
 }
 
@@ -58,7 +58,7 @@ fn kinds(wrong: &[WrongValue]) -> Vec<u8> {
 }
 
 #[test]
-fn a_tag_is_one_lns_a_lower_preference_comes_first_and_none_comes_last() {
+fn tagged_lnss_are_sorted_by_preference_and_unset_comes_last() {
     let (next, wrong) = read_built(|reply| {
         reply
             .tagged_u24(TUNNEL_TYPE, 0, 3)

@@ -16,7 +16,7 @@ fn parse(wires: &[&str]) -> Result<Config, String> {
 }
 
 #[test]
-fn what_cannot_be_applied_is_an_error() {
+fn invalid_pseudowire_settings_are_rejected() {
     for (base, keys, error) in [
         ("", "", "is required with signalling = \"answer\""),
         ("", "lac = 'old'", "add 3 to versions"),
@@ -55,7 +55,7 @@ fn no_two_pseudowires_share_a_vlan_or_an_identity() {
 }
 
 #[test]
-fn v_30_a_number_matches_as_four_bytes_and_as_text() {
+fn v_30_numeric_remote_end_id_matches_as_four_bytes_and_as_text() {
     let config = parse(&[&format!("{ANSWER}remote_end_id = '1234'")]).expect("valid");
     let wire = &config.pseudowires[0];
     assert!(wire.has_id(b"1234") && wire.has_id(&[0, 0, 4, 0xd2]) && !wire.has_id(b"w0"));

@@ -80,7 +80,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_finds_what_comparing_with_each_finds(all in prop::collection::btree_set(net(), 0..20), net in net()) {
+        fn overlap_lookup_matches_a_linear_search(all in prop::collection::btree_set(net(), 0..20), net in net()) {
             let index: NetIndex<()> = all.iter().map(|net| (*net, ())).collect();
             let found: Vec<IpNet> = index.overlapping(net).map(|(net, ())| net).collect();
             let expected = all.into_iter().filter(|other| other.contains(&net) || net.contains(other));

@@ -8,7 +8,7 @@ use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::throttled;
 
 use super::endpoints;
-use crate::engine::{Output, ShardContext, SharedState};
+use crate::engine::{ControlPlaneState, Output, ShardContext};
 
 const LOG_TARGET: &str = "holdfast::actors::dialler::dns";
 
@@ -38,7 +38,7 @@ pub fn resolve(shard: &ShardContext, endpoint: &Endpoint) -> Resolved {
 }
 
 /// Returns the cached addresses without starting a lookup.
-pub fn cached(shared: &SharedState, endpoint: &Endpoint) -> Resolved {
+pub fn cached(shared: &ControlPlaneState, endpoint: &Endpoint) -> Resolved {
     let Some(host) = endpoint.host() else {
         return Resolved {
             addresses: endpoint.address().into_iter().collect(),
@@ -64,7 +64,7 @@ pub fn cached(shared: &SharedState, endpoint: &Endpoint) -> Resolved {
 }
 
 /// Stores the result of an [`Output::Resolve`]. It may be called on any thread.
-pub fn handle_lookup(shared: &SharedState, host: &str, result: Result<Vec<IpAddr>, String>) {
+pub fn handle_lookup(shared: &ControlPlaneState, host: &str, result: Result<Vec<IpAddr>, String>) {
     let now = shared.now().monotonic;
     if let Err(error) = &result {
         shared.metrics.count(Counter::LnsLookupsFailed);

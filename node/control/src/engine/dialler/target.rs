@@ -3,18 +3,18 @@
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
-use holdfast_config::{BY_RADIUS, Config, Digest, ForwardConfig, PseudowireConfig, SiteConfig};
+use holdfast_config::{Config, Digest, ForwardConfig, PseudowireConfig, RADIUS_TUNNEL_NAME, SiteConfig};
 use holdfast_lns::dialling::endpoint::Endpoint;
-use holdfast_lns::dialling::endpoint_health::{Destination, Offer};
+use holdfast_lns::dialling::endpoint_health::{Destination, TunnelCredentials};
 use holdfast_lns::rows::ethernet::PREFIX;
 use holdfast_lns::subscriber_profile::{NextLns, Priority};
-use holdfast_lns::switching::relayed_avps::Told;
+use holdfast_lns::switching::relayed_avps::RelayOptions;
 use holdfast_protocol::v3;
 
 use crate::engine::accept;
 
 /// Site and pseudowire calls have no subscriber whose details could be relayed.
-const NOTHING: Told = Told {
+const RELAY_NOTHING: RelayOptions = RelayOptions {
     numbers: false,
     line: false,
     proxy: false,
@@ -32,11 +32,11 @@ pub struct Target {
     /// The target's position in the order of attempts.
     pub priority: Priority,
     /// The tunnel secret, and the host name that this node sends.
-    pub offer: Offer,
+    pub offer: TunnelCredentials,
     /// The tunnel's source address. `None` selects the first address that LACs dial.
     pub source: Option<IpAddr>,
     /// Which details of the call are sent to this LNS.
-    pub told: Told,
+    pub told: RelayOptions,
     pub(super) sharing: Sharing,
     /// Set if L2TPv3 is offered.
     pub(super) v3: Option<(v3::Offer, v3::Transport)>,
@@ -86,7 +86,7 @@ impl Target {
                 site.host_name.clone(),
             ),
             source: site.source,
-            told: NOTHING,
+            told: RELAY_NOTHING,
             v3: site.v3().map(|v3| (v3.offer, v3.transport)),
             sharing: Sharing::Dedicated {
                 needs_tie_breaker: site.peer_user.is_some(),
@@ -112,7 +112,7 @@ impl Target {
             priority: Priority::default(),
             offer: (lac.secret.as_ref().map(accept::protocol_secret), None),
             source: wire.source,
-            told: NOTHING,
+            told: RELAY_NOTHING,
             v3: Some((offer, wire.transport())),
             sharing: Sharing::Dedicated {
                 needs_tie_breaker: true,
@@ -144,15 +144,15 @@ impl Target {
     pub fn of_radius(next: NextLns) -> Self {
         Self {
             name: match next.assignment.as_str() {
-                "" => BY_RADIUS.to_owned(),
-                assignment => format!("{BY_RADIUS}:{assignment}"),
+                "" => RADIUS_TUNNEL_NAME.to_owned(),
+                assignment => format!("{RADIUS_TUNNEL_NAME}:{assignment}"),
             },
             address: next.endpoint.address(),
             endpoint: next.endpoint,
             priority: next.priority,
             offer: (next.secret, next.host_name),
             source: None,
-            told: Told {
+            told: RelayOptions {
                 numbers: true,
                 line: true,
                 proxy: true,

@@ -3,10 +3,10 @@
 use std::sync::Weak;
 
 use holdfast_aaa::radius::attribute_results::Outcome;
-use holdfast_aaa::radius::client::{Ask, Purpose};
+use holdfast_aaa::radius::client::{Purpose, RadiusRequest};
 use holdfast_aaa::radius::packet::Packet;
-use holdfast_aaa::radius::reply::{self, Asked, Decision, Refusal};
-use holdfast_aaa::radius::request::{Content, NasIdentity, SessionFacts, Unaskable};
+use holdfast_aaa::radius::reply::{self, AccessRequestInfo, Decision, Refusal};
+use holdfast_aaa::radius::request::{AccessRequestError, NasIdentity, RequestContent, SessionFacts};
 use holdfast_aaa::radius::service::Context;
 use holdfast_cluster::records::{Reason, SessionRow, Why};
 use holdfast_config::LocalUse;
@@ -17,21 +17,21 @@ use holdfast_lns::subscriber_profile::{Assignment, Profile};
 use holdfast_planted_bugs::{Bug, first_value, is_planted};
 use holdfast_ppp::{AuthRequest, Credential};
 use holdfast_protocol::SessionIds;
-use holdfast_runtime::messages::{Answered, SessionOrder, ShardInput};
-use holdfast_runtime::radius_sockets::{Answer, NoAnswer};
+use holdfast_runtime::messages::{AccessResult, SessionCommand, ShardInput};
+use holdfast_runtime::radius_sockets::{RadiusFailure, RadiusOutcome};
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::names;
 use tracing::span::EnteredSpan;
 
 use super::{authorization, ignored_attributes};
-use crate::engine::{Output, ShardContext, SharedState};
+use crate::engine::{ControlPlaneState, Output, ShardContext};
 
 /// The message for a rejected subscriber if the server has sent none.
 const FAILED: &[u8] = b"Authentication failed";
 const UNAVAILABLE: &[u8] = b"Service temporarily unavailable";
 
 /// Starts authentication. Returns the result for a local user, or sends an Access-Request and returns `None`.
-/// The RADIUS reply reaches the session as [`SessionOrder::Judged`], unless `wanted` is dropped first. Log
+/// The RADIUS reply reaches the session as [`SessionCommand::Judged`], unless `wanted` is dropped first. Log
 /// lines go into `span`.
 pub fn begin(
     shard: &ShardContext,
@@ -49,7 +49,7 @@ pub fn begin(
     let comes_first =
         config.aaa.local == LocalUse::First && shared.subscribers.users.load().knows(&request.name);
     if groups.is_empty() || comes_first {
-        return Some(authorization::decide(shared, ids, &request, span));
+        return Some(authorization::authenticate_local(shared, ids, &request, span));
     }
     let facts = SessionFacts {
         tunnel: ids.0,
@@ -63,11 +63,11 @@ pub fn begin(
         name: config.login.radius_name(&request.name),
         credential: request.credential.clone(),
     };
-    let content = match Content::access(&renamed, &NasIdentity::of(&config), &facts) {
+    let content = match RequestContent::access(&renamed, &NasIdentity::of(&config), &facts) {
         Ok(content) => content,
-        Err(unaskable) => return Some(Err(not_asked(shared, unaskable))),
+        Err(unaskable) => return Some(Err(denial_for_request_error(shared, unaskable))),
     };
-    let ask = Ask {
+    let ask = RadiusRequest {
         token: token(ids),
         groups: groups.iter().map(|group| group.as_str().into()).collect(),
         purpose: Purpose::Access,
@@ -78,7 +78,7 @@ pub fn begin(
     };
     let inbox = shared.shard_of(ids.0).clone();
     let taker = move |answer| {
-        let answered = Answered {
+        let answered = AccessResult {
             question,
             request,
             answer,
@@ -86,7 +86,7 @@ pub fn begin(
         inbox.send(ShardInput::Session {
             tunnel: ids.0,
             session: ids.1,
-            order: SessionOrder::Judged(Box::new(answered)),
+            order: SessionCommand::Judged(Box::new(answered)),
         });
     };
     shard.emit(Output::AskRadius(Box::new(ask), Box::new(taker)));
@@ -95,34 +95,36 @@ pub fn begin(
 
 /// Turns the RADIUS answer for a pending login into a decision.
 pub fn finish(
-    shared: &SharedState,
+    shared: &ControlPlaneState,
     ids: SessionIds,
-    answered: &Answered,
+    answered: &AccessResult,
     span: impl Fn() -> EnteredSpan,
 ) -> Result<Grant, Denial> {
     let request = &answered.request;
     match &answered.answer {
-        Answer::Reply {
+        RadiusOutcome::Reply {
             group,
             server,
             octets,
         } => on_reply(shared, ids, request, (group, server), octets, span),
-        Answer::None(why) if shared.config.load().aaa.local == LocalUse::Fallback => {
-            authorization::decide(shared, ids, request, span).map_err(|denial| match denial.reason.why() {
-                // The user may exist in RADIUS, so report the missing reply as the cause.
-                Why::UnknownUser => Denial {
-                    reason: no_answer(*why),
-                    ..denial
-                },
-                _ => denial,
+        RadiusOutcome::None(why) if shared.config.load().aaa.local == LocalUse::Fallback => {
+            authorization::authenticate_local(shared, ids, request, span).map_err(|denial| {
+                match denial.reason.why() {
+                    // The user may exist in RADIUS, so report the missing reply as the cause.
+                    Why::UnknownUser => Denial {
+                        reason: no_answer(*why),
+                        ..denial
+                    },
+                    _ => denial,
+                }
             })
         }
-        Answer::None(why) => Err(unavailable(shared, *why)),
+        RadiusOutcome::None(why) => Err(unavailable(shared, *why)),
     }
 }
 
 fn on_reply(
-    shared: &SharedState,
+    shared: &ControlPlaneState,
     ids: SessionIds,
     request: &AuthRequest,
     (group, server): (&str, &str),
@@ -133,7 +135,7 @@ fn on_reply(
     let packet = Packet::parse(cached.as_deref().unwrap_or(octets)).expect("the client has parsed it");
     let user = names::text(&request.name);
     let (config, policies) = (shared.config.load(), shared.subscribers.policies.load());
-    let asked = Asked {
+    let asked = AccessRequestInfo {
         name: &request.name,
         user: &user,
         ms_chap: matches!(request.credential, Credential::MsChapV2 { .. }),
@@ -164,7 +166,7 @@ fn on_reply(
             };
             authorization::grant(shared, ids, &request.name, profile, span)
         }
-        Decision::Refuse(refusal) => Err(refused(shared, &packet, refusal)),
+        Decision::Refuse(refusal) => Err(denial_for_reject(shared, &packet, refusal)),
         Decision::Unusable(why) => {
             shared.metrics.count(Counter::RadiusUnusable);
             let why = format!("{server}: {why}; correct the reply, or see [aaa] ignore_attributes");
@@ -177,7 +179,7 @@ fn on_reply(
     }
 }
 
-fn refused(shared: &SharedState, reply: &Packet<'_>, refusal: Refusal) -> Denial {
+fn denial_for_reject(shared: &ControlPlaneState, reply: &Packet<'_>, refusal: Refusal) -> Denial {
     shared.metrics.count(Counter::AuthRejected);
     let said = [refusal.why.unwrap_or_default().as_bytes(), &refusal.message];
     let cause = reply
@@ -187,7 +189,7 @@ fn refused(shared: &SharedState, reply: &Packet<'_>, refusal: Refusal) -> Denial
         refusal.ms_chap_error.map(ms_chap_error),
         cause.map(|cause| format!("Error-Cause {cause}")),
     ];
-    let reason = reason::of(Why::RadiusRefused, reason::joined(said, ": "));
+    let reason = reason::of(Why::RadiusRefused, reason::join_non_empty(said, ": "));
     let reason = codes
         .iter()
         .flatten()
@@ -217,7 +219,7 @@ fn ms_chap_error(code: u16) -> String {
     format!("MS-CHAP error {code}{meaning}")
 }
 
-fn not_asked(shared: &SharedState, why: Unaskable) -> Denial {
+fn denial_for_request_error(shared: &ControlPlaneState, why: AccessRequestError) -> Denial {
     shared.metrics.count(Counter::AuthRejected);
     Denial::new(
         FAILED,
@@ -226,7 +228,7 @@ fn not_asked(shared: &SharedState, why: Unaskable) -> Denial {
     )
 }
 
-fn unavailable(shared: &SharedState, why: NoAnswer) -> Denial {
+fn unavailable(shared: &ControlPlaneState, why: RadiusFailure) -> Denial {
     shared.metrics.count(Counter::AuthUnavailable);
     Denial {
         message: UNAVAILABLE.to_vec(),
@@ -236,9 +238,9 @@ fn unavailable(shared: &SharedState, why: NoAnswer) -> Denial {
     }
 }
 
-fn no_answer(why: NoAnswer) -> Reason {
+fn no_answer(why: RadiusFailure) -> Reason {
     let detail = match why {
-        NoAnswer::Silence => String::new(),
+        RadiusFailure::Silence => String::new(),
         why => why.to_string(),
     };
     reason::of(Why::RadiusSilent, detail)

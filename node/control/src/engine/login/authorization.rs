@@ -6,24 +6,24 @@
 use std::net::Ipv4Addr;
 use std::sync::PoisonError;
 
-use holdfast_aaa::address_conflict::Displaced;
-use holdfast_aaa::prefixes::Pair;
-use holdfast_aaa::{Claim, PickError, Seat};
+use holdfast_aaa::address_conflict::DisplacedSession;
+use holdfast_aaa::prefixes::SessionPrefixes;
+use holdfast_aaa::{AllocationError, AllocationRequest, FixedAddressClaim};
 use holdfast_cluster::records::{Prefix, Why};
-use holdfast_lns::address_reuse::Inherited;
+use holdfast_lns::address_reuse::ReusedNetwork;
 use holdfast_lns::session::{Denial, Grant};
 use holdfast_lns::subscriber_profile::{Assignment, Profile};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_ppp::AuthRequest;
 use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
-use holdfast_runtime::messages::SessionOrder;
+use holdfast_runtime::messages::SessionCommand;
 use holdfast_telemetry::logging::Escaped;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::{names, throttled};
 use tracing::span::EnteredSpan;
 
 use super::{prefixes, profile_checks};
-use crate::engine::SharedState;
+use crate::engine::ControlPlaneState;
 
 const LOG_TARGET: &str = "holdfast::actors::subscriber";
 
@@ -31,8 +31,8 @@ const LOG_TARGET: &str = "holdfast::actors::subscriber";
 const NO_ADDRESS: &str = "No address available";
 
 /// Authenticates a local user, and finds an address. What is logged goes into `span`.
-pub fn decide(
-    shared: &SharedState,
+pub fn authenticate_local(
+    shared: &ControlPlaneState,
     ids: SessionIds,
     request: &AuthRequest,
     span: impl Fn() -> EnteredSpan,
@@ -48,7 +48,7 @@ pub fn decide(
 
 /// Finds an address and prefixes for an authenticated subscriber, who sent `name`.
 pub fn grant(
-    shared: &SharedState,
+    shared: &ControlPlaneState,
     ids: SessionIds,
     name: &[u8],
     mut granted: Profile,
@@ -56,11 +56,11 @@ pub fn grant(
 ) -> Result<Grant, Denial> {
     // The row has the name as it was sent, so the pools must know the subscriber by that spelling too.
     granted.user = names::text(name);
-    complete(shared, name, &mut granted, &span)?;
+    apply_policies(shared, name, &mut granted, &span)?;
     super::mppe::decide(shared, ids.0, &mut granted)?;
     let duplicate = super::login_rules::admit(shared, ids, name, &mut granted)?;
     profile_checks::check(shared, ids, &mut granted)?;
-    let claim = Claim {
+    let claim = FixedAddressClaim {
         user: &granted.user,
         session: ids,
         conflict: shared.config.load().ppp.address_conflict,
@@ -80,7 +80,7 @@ pub fn grant(
     if let Some(displaced) = assigned.displaced.filter(|displaced| displaced.is_pending) {
         end_pending(shared, displaced.session);
     }
-    let inherits = inherited(shared, &granted.user, address, prefixes);
+    let inherits = reused_networks(shared, &granted.user, address, prefixes);
     shared.metrics.count(Counter::AuthAccepted);
     let config = shared.config.load();
     let dns = if granted.dns.is_empty() {
@@ -100,32 +100,34 @@ pub fn grant(
             .and_then(|address| config.gateway_for(address))
             .unwrap_or(Ipv4Addr::UNSPECIFIED),
         dns,
-        replaces: assigned.displaced.map(Displaced::key).or(duplicate),
+        replaces: assigned.displaced.map(DisplacedSession::key).or(duplicate),
         inherits,
         profile: granted,
     })
 }
 
-fn no_address(shared: &SharedState, error: &PickError) -> Denial {
+fn no_address(shared: &ControlPlaneState, error: &AllocationError) -> Denial {
     let (counter, why) = match error {
-        PickError::Taken { .. } => (Counter::AddressTaken, Why::AddressInUse),
-        PickError::Resting { .. } => (Counter::AddressResting, Why::AddressInUse),
-        PickError::Exhausted { waiting: true, .. } => (Counter::PoolWaiting, Why::NoFreeAddress),
-        PickError::Exhausted { .. } => (Counter::PoolExhausted, Why::NoFreeAddress),
-        PickError::Draining(_) | PickError::NoPool(_) => (Counter::PoolExhausted, Why::Misconfigured),
+        AllocationError::Taken { .. } => (Counter::AddressTaken, Why::AddressInUse),
+        AllocationError::Resting { .. } => (Counter::AddressResting, Why::AddressInUse),
+        AllocationError::Exhausted { waiting: true, .. } => (Counter::PoolWaiting, Why::NoFreeAddress),
+        AllocationError::Exhausted { .. } => (Counter::PoolExhausted, Why::NoFreeAddress),
+        AllocationError::Draining(_) | AllocationError::NoPool(_) => {
+            (Counter::PoolExhausted, Why::Misconfigured)
+        }
     };
     shared.metrics.count(counter);
     Denial::new(NO_ADDRESS, why, error.to_string())
 }
 
 /// Ends a login at this node that is still negotiating, since a newer one has taken over its reservation.
-fn end_pending(shared: &SharedState, (tunnel, session): SessionIds) {
-    shared.order_session((tunnel, session), SessionOrder::Close(Why::Replaced));
+fn end_pending(shared: &ControlPlaneState, (tunnel, session): SessionIds) {
+    shared.order_session((tunnel, session), SessionCommand::Close(Why::Replaced));
 }
 
 /// Applies the policies that the profile names.
-fn complete(
-    shared: &SharedState,
+fn apply_policies(
+    shared: &ControlPlaneState,
     name: &[u8],
     granted: &mut Profile,
     span: &impl Fn() -> EnteredSpan,
@@ -149,10 +151,10 @@ fn complete(
 /// Returns the session's address, and the session that loses this address, if any. The session keeps its current
 /// address if that is still valid for the user.
 fn assign(
-    shared: &SharedState,
-    claim: Claim<'_>,
+    shared: &ControlPlaneState,
+    claim: FixedAddressClaim<'_>,
     assignment: &Assignment,
-) -> Result<(Ipv4Addr, Option<Displaced>), PickError> {
+) -> Result<(Ipv4Addr, Option<DisplacedSession>), AllocationError> {
     let (key, user) = (claim.session, claim.user);
     let now = shared.now().monotonic;
     let mut pools = shared
@@ -170,7 +172,7 @@ fn assign(
         (Assignment::Pool(pool), None) => {
             let published = shared.table.published();
             let is_own = |group| published.owner(group) == published.me();
-            let seat = seat(shared, key, &is_own);
+            let seat = allocation_request(shared, key, &is_own);
             (pools.reserve(now, pool.as_deref(), user, seat)?, None)
         }
     };
@@ -190,27 +192,36 @@ fn assign(
 }
 
 /// Describes the session to the pools, which pick an address or prefix for it.
-pub fn seat<'a>(shared: &SharedState, key: SessionIds, is_own: &'a dyn Fn(Group) -> bool) -> Seat<'a> {
+pub fn allocation_request<'a>(
+    shared: &ControlPlaneState,
+    key: SessionIds,
+    is_own: &'a dyn Fn(Group) -> bool,
+) -> AllocationRequest<'a> {
     let (group, is_own): (_, &dyn Fn(Group) -> bool) = match is_planted(Bug::SliceShared) {
         true => (Group::new(0), &|_| true),
         false => (key.0.group(), is_own),
     };
-    Seat {
+    AllocationRequest {
         group,
         is_own,
         horizon: horizon(shared),
     }
 }
 
-/// See [`Seat::horizon`].
-fn horizon(shared: &SharedState) -> u64 {
+/// See [`AllocationRequest::horizon`].
+fn horizon(shared: &ControlPlaneState) -> u64 {
     let members = shared.cluster.as_ref();
     members.map_or(u64::MAX, |members| members.horizon())
 }
 
 /// The subscriber's networks that the table still has in hold-down under another user name, or under another spelling
 /// of the same name.
-fn inherited(shared: &SharedState, user: &str, address: Option<Ipv4Addr>, pair: Pair) -> Vec<Inherited> {
+fn reused_networks(
+    shared: &ControlPlaneState,
+    user: &str,
+    address: Option<Ipv4Addr>,
+    pair: SessionPrefixes,
+) -> Vec<ReusedNetwork> {
     let now = shared.now().monotonic;
     let from = |address| {
         let pools = shared
@@ -219,18 +230,18 @@ fn inherited(shared: &SharedState, user: &str, address: Option<Ipv4Addr>, pair: 
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
         let from = pools.inherited_from(now, address, user)?;
-        Some(Inherited {
+        Some(ReusedNetwork {
             network: Prefix::host(address.into()),
             from: names::bytes(from),
         })
     };
     let address = address.and_then(from);
-    let prefixes = prefixes::inherited(shared, user, pair);
+    let prefixes = prefixes::reused_prefixes(shared, user, pair);
     address.into_iter().chain(prefixes).collect()
 }
 
 /// Records that the table has rejected the address reserved for this session. The next attempt gets a different one.
-pub fn address_refused(shared: &SharedState, tunnel: TunnelId, session: SessionId) {
+pub fn address_refused(shared: &ControlPlaneState, tunnel: TunnelId, session: SessionId) {
     shared.metrics.count(Counter::AddressRefused);
     prefixes::refused(shared, tunnel, session);
     let now = shared.now().monotonic;
@@ -246,7 +257,7 @@ pub fn address_refused(shared: &SharedState, tunnel: TunnelId, session: SessionI
 }
 
 /// Frees the address and prefixes that were reserved but never confirmed, when the session's actor stops.
-pub fn release(shared: &SharedState, tunnel: TunnelId, session: SessionId) {
+pub fn release(shared: &ControlPlaneState, tunnel: TunnelId, session: SessionId) {
     prefixes::release(shared, tunnel, session);
     if let Some(address) = shared.directory.unreserve((tunnel, session)) {
         shared

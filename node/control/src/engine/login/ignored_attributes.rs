@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_aaa::radius::attribute_results::{Finding, Outcome};
+use holdfast_aaa::radius::attribute_results::{AttributeResult, Outcome};
 use holdfast_telemetry::logging::Escaped;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::throttled;
 
-use crate::engine::SharedState;
+use crate::engine::ControlPlaneState;
 
 const LOG_TARGET: &str = "holdfast::actors::attributes";
 
@@ -16,8 +16,8 @@ const LOG_TARGET: &str = "holdfast::actors::attributes";
 /// A server sends the same attributes for most subscribers, so an ignored attribute is logged only the first
 /// time. A wrong value is an error in one subscriber's record, so it is logged each time. The caller logs a
 /// rejection.
-pub fn report(shared: &SharedState, findings: &[Finding<'_>], user: &[u8], server: &str) {
-    let (mut ignored, mut invalid) = (Reasons::default(), Reasons::default());
+pub fn report(shared: &ControlPlaneState, findings: &[AttributeResult<'_>], user: &[u8], server: &str) {
+    let (mut ignored, mut invalid) = (AttributesByReason::default(), AttributesByReason::default());
     for finding in findings
         .iter()
         .filter(|finding| finding.outcome != Outcome::Applied)
@@ -42,17 +42,17 @@ pub fn report(shared: &SharedState, findings: &[Finding<'_>], user: &[u8], serve
 }
 
 /// Counts a name of a policy or filter that the configuration does not have.
-pub fn count_unknown_name(shared: &SharedState, name: &str) {
+pub fn count_unknown_name(shared: &ControlPlaneState, name: &str) {
     shared.metrics.count(Counter::PolicyUnknown);
     shared.subscribers.unknown_names().note(name);
 }
 
 /// The names of attributes, by the reason why they had no effect.
 #[derive(Default)]
-struct Reasons(BTreeMap<&'static str, BTreeSet<String>>);
+struct AttributesByReason(BTreeMap<&'static str, BTreeSet<String>>);
 
-impl Reasons {
-    fn add(&mut self, why: &'static str, finding: &Finding<'_>) {
+impl AttributesByReason {
+    fn add(&mut self, why: &'static str, finding: &AttributeResult<'_>) {
         self.0
             .entry(why)
             .or_default()

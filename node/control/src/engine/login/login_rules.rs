@@ -10,14 +10,14 @@ use holdfast_protocol::SessionIds;
 use holdfast_telemetry::metrics::Counter;
 
 use super::profile_checks;
-use crate::engine::SharedState;
+use crate::engine::ControlPlaneState;
 
 /// Completes the profile, and returns the user's earlier session if this login replaces it.
 ///
 /// # Errors
 /// The subscriber would have no address, or is online already and may not log in twice.
 pub fn admit(
-    shared: &SharedState,
+    shared: &ControlPlaneState,
     ids: SessionIds,
     name: &[u8],
     profile: &mut Profile,
@@ -25,7 +25,7 @@ pub fn admit(
     let config = shared.config.load();
     let tunnel = shared.directory.tunnel(ids.0);
     let lac = tunnel.as_ref().map_or("", |tunnel| &tunnel.profile);
-    login_defaults::complete(&config, lac, profile).map_err(|error| {
+    login_defaults::apply_defaults(&config, lac, profile).map_err(|error| {
         shared.metrics.count(Counter::PoolExhausted);
         Denial::new("No address available", Why::Misconfigured, error.to_string())
     })?;

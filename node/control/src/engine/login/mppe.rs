@@ -2,16 +2,16 @@
 
 use holdfast_cluster::limits::MPPE_FROM;
 use holdfast_cluster::records::Why;
-use holdfast_lns::rows::mppe::{WITHOUT_KEYS, lacks_keys};
+use holdfast_lns::rows::mppe::{REJECT_WITHOUT_KEYS, lacks_keys};
 use holdfast_lns::session::Denial;
 use holdfast_lns::subscriber_profile::Profile;
 use holdfast_ppp::mppe::Mode;
 use holdfast_protocol::TunnelId;
 
-use crate::engine::SharedState;
+use crate::engine::ControlPlaneState;
 
 /// The stricter mode of the profile that the tunnel was opened with and of the one that matches its LAC now.
-pub(crate) fn of_lac(shared: &SharedState, tunnel: TunnelId) -> Mode {
+pub(crate) fn of_lac(shared: &ControlPlaneState, tunnel: TunnelId) -> Mode {
     let config = shared.config.load();
     let Some(facts) = shared.directory.tunnel(tunnel) else {
         return Mode::Off;
@@ -24,7 +24,11 @@ pub(crate) fn of_lac(shared: &SharedState, tunnel: TunnelId) -> Mode {
 }
 
 /// Sets the mode of a subscriber's profile. A `[[user]]` overrides the LAC, while RADIUS can only be stricter.
-pub(crate) fn decide(shared: &SharedState, tunnel: TunnelId, profile: &mut Profile) -> Result<(), Denial> {
+pub(crate) fn decide(
+    shared: &ControlPlaneState,
+    tunnel: TunnelId,
+    profile: &mut Profile,
+) -> Result<(), Denial> {
     let is_local = profile.identity.server_group.is_empty();
     let mode = match profile.mppe {
         Some(mode) if is_local => mode,
@@ -34,7 +38,7 @@ pub(crate) fn decide(shared: &SharedState, tunnel: TunnelId, profile: &mut Profi
         return Err(Denial::new(
             "Service not available",
             Why::RadiusUnusable,
-            WITHOUT_KEYS,
+            REJECT_WITHOUT_KEYS,
         ));
     }
     profile.mppe = Some(supported(shared, mode)?);
@@ -43,7 +47,7 @@ pub(crate) fn decide(shared: &SharedState, tunnel: TunnelId, profile: &mut Profi
 
 /// Returns the mode that the cluster can enforce. A member of an older release would send the session's
 /// packets in clear text.
-pub(crate) fn supported(shared: &SharedState, mode: Mode) -> Result<Mode, Denial> {
+pub(crate) fn supported(shared: &ControlPlaneState, mode: Mode) -> Result<Mode, Denial> {
     match mode {
         mode if shared.table.published().version() >= MPPE_FROM => Ok(mode),
         Mode::Required => {

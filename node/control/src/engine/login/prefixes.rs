@@ -2,10 +2,10 @@
 
 use std::sync::PoisonError;
 
-use holdfast_aaa::address_conflict::{Claim, Displaced};
-use holdfast_aaa::prefixes::{Pair, PrefixError, Use};
+use holdfast_aaa::address_conflict::{DisplacedSession, FixedAddressClaim};
+use holdfast_aaa::prefixes::{PrefixError, PrefixKind, SessionPrefixes};
 use holdfast_config::unfit_prefix;
-use holdfast_lns::address_reuse::Inherited;
+use holdfast_lns::address_reuse::ReusedNetwork;
 use holdfast_lns::ipv6;
 use holdfast_lns::rows::grant_row;
 use holdfast_lns::subscriber_profile::{PrefixAssignment, Profile};
@@ -16,17 +16,17 @@ use ipnet::Ipv6Net;
 use tracing::span::EnteredSpan;
 
 use super::authorization;
-use crate::engine::SharedState;
+use crate::engine::ControlPlaneState;
 
 const LOG_TARGET: &str = "holdfast::actors::prefixes";
 
 /// The IPv6 prefixes that a login gets.
 #[derive(Debug, Default)]
-pub struct Assigned {
+pub struct AssignedPrefixes {
     /// The link prefix and the delegated one.
-    pub pair: Pair,
+    pub pair: SessionPrefixes,
     /// The session that the login replaces, for its address or for a prefix.
-    pub displaced: Option<Displaced>,
+    pub displaced: Option<DisplacedSession>,
     /// Why a fixed prefix is missing, if another session has or had it.
     pub conflict: Option<PrefixError>,
 }
@@ -34,15 +34,15 @@ pub struct Assigned {
 /// Assigns a session's prefixes. If a prefix is not available, the subscriber goes without it and keeps IPv4.
 /// `displaced` is the session that the login replaces for its IPv4 address.
 pub fn assign(
-    shared: &SharedState,
-    claim: Claim<'_>,
-    displaced: Option<Displaced>,
+    shared: &ControlPlaneState,
+    claim: FixedAddressClaim<'_>,
+    displaced: Option<DisplacedSession>,
     profile: &Profile,
     span: impl Fn() -> EnteredSpan,
-) -> Assigned {
-    let mut assigned = Assigned {
+) -> AssignedPrefixes {
+    let mut assigned = AssignedPrefixes {
         displaced,
-        ..Assigned::default()
+        ..AssignedPrefixes::default()
     };
     let without = |why: &str| {
         let _span = span();
@@ -51,12 +51,12 @@ pub fn assign(
         throttled!(of shared.lac(claim.session.0) => warn, target: LOG_TARGET, %user, "no IPv6 prefix: {why}");
     };
     for (purpose, wish) in [
-        (Use::Delegated, &profile.delegated_prefix),
-        (Use::Link, &profile.link_prefix),
+        (PrefixKind::Delegated, &profile.delegated_prefix),
+        (PrefixKind::Link, &profile.link_prefix),
     ] {
         let Some(wish) = wish else { continue };
         if let PrefixAssignment::Fixed(prefix) = wish
-            && let Some(why) = unfit_prefix(&shared.config.load(), *prefix, purpose == Use::Link)
+            && let Some(why) = unfit_prefix(&shared.config.load(), *prefix, purpose == PrefixKind::Link)
         {
             without(&why);
             continue;
@@ -75,11 +75,11 @@ pub fn assign(
 }
 
 fn reserve(
-    shared: &SharedState,
-    claim: Claim<'_>,
-    purpose: Use,
+    shared: &ControlPlaneState,
+    claim: FixedAddressClaim<'_>,
+    purpose: PrefixKind,
     wish: &PrefixAssignment,
-    assigned: &mut Assigned,
+    assigned: &mut AssignedPrefixes,
 ) -> Result<Option<Ipv6Net>, PrefixError> {
     let now = shared.now().monotonic;
     let mut prefixes = shared
@@ -90,7 +90,7 @@ fn reserve(
     match wish {
         PrefixAssignment::Fixed(prefix) => {
             // Many ISPs take the link prefix from the delegated one, which is reserved already.
-            let delegated = assigned.pair[Use::Delegated as usize];
+            let delegated = assigned.pair[PrefixKind::Delegated as usize];
             if !delegated.is_some_and(|delegated| delegated.contains(prefix)) {
                 assigned.displaced =
                     prefixes.reserve_fixed(now, purpose, *prefix, claim, assigned.displaced)?;
@@ -100,14 +100,14 @@ fn reserve(
         PrefixAssignment::Pool(pool) => {
             let published = shared.table.published();
             let is_own = |group| published.owner(group) == published.me();
-            let seat = authorization::seat(shared, claim.session, &is_own);
+            let seat = authorization::allocation_request(shared, claim.session, &is_own);
             prefixes.reserve(now, claim.session, claim.user, purpose, pool.as_deref(), seat)
         }
     }
 }
 
 /// The prefixes of a session that another user had until recently.
-pub fn inherited(shared: &SharedState, user: &str, pair: Pair) -> Vec<Inherited> {
+pub fn reused_prefixes(shared: &ControlPlaneState, user: &str, pair: SessionPrefixes) -> Vec<ReusedNetwork> {
     let now = shared.now().monotonic;
     let prefixes = shared
         .subscribers
@@ -116,7 +116,7 @@ pub fn inherited(shared: &SharedState, user: &str, pair: Pair) -> Vec<Inherited>
         .unwrap_or_else(PoisonError::into_inner);
     let from = |prefix: Ipv6Net| {
         let from = prefixes.inherited_from(now, prefix, user)?;
-        Some(Inherited {
+        Some(ReusedNetwork {
             network: grant_row::prefix(prefix.into()),
             from: names::bytes(from),
         })
@@ -128,7 +128,7 @@ pub fn inherited(shared: &SharedState, user: &str, pair: Pair) -> Vec<Inherited>
 }
 
 /// Records that the table has rejected the prefixes reserved for this session. The next attempt gets different ones.
-pub fn refused(shared: &SharedState, tunnel: TunnelId, session: SessionId) {
+pub fn refused(shared: &ControlPlaneState, tunnel: TunnelId, session: SessionId) {
     let now = shared.now().monotonic;
     let index = shared.table.published().applied();
     let mut prefixes = shared
@@ -140,7 +140,7 @@ pub fn refused(shared: &SharedState, tunnel: TunnelId, session: SessionId) {
 }
 
 /// Frees the prefixes that were reserved but never confirmed, when the session's actor stops.
-pub fn release(shared: &SharedState, tunnel: TunnelId, session: SessionId) {
+pub fn release(shared: &ControlPlaneState, tunnel: TunnelId, session: SessionId) {
     let mut prefixes = shared
         .subscribers
         .prefixes

@@ -7,7 +7,9 @@
 use holdfast_aaa::{Rejection, local_users};
 use holdfast_cluster::records::Why;
 use holdfast_config::Config;
-use holdfast_config::values::networks::{self, Misfit, OUTSIDE_MAX, Own};
+use holdfast_config::values::networks::{
+    self, AssignmentError, InfrastructureAddresses, NON_POOL_NETWORKS_MAX,
+};
 use holdfast_lns::rows::netmask;
 use holdfast_lns::session::Denial;
 use holdfast_lns::subscriber_profile::Profile;
@@ -15,7 +17,7 @@ use holdfast_protocol::SessionIds;
 use holdfast_telemetry::metrics::{Counter, Limit};
 use holdfast_telemetry::{names, throttled};
 
-use crate::engine::SharedState;
+use crate::engine::ControlPlaneState;
 
 const LOG_TARGET: &str = "holdfast::actors::claims";
 
@@ -24,16 +26,16 @@ const LOG_TARGET: &str = "holdfast::actors::claims";
 ///
 /// # Errors
 /// The session limit is reached, or a network cannot be assigned.
-pub fn check(shared: &SharedState, ids: SessionIds, profile: &mut Profile) -> Result<(), Denial> {
+pub fn check(shared: &ControlPlaneState, ids: SessionIds, profile: &mut Profile) -> Result<(), Denial> {
     let open = |user: &str| other_sessions(shared, ids, &names::bytes(user));
-    if let Err(rejection) = local_users::within_limit(profile, open) {
+    if let Err(rejection) = local_users::check_session_limit(profile, open) {
         count_rejection(shared, &rejection);
         return Err(denial(&rejection));
     }
-    fits(shared, ids, profile).map_err(|misfit| {
+    check_networks(shared, ids, profile).map_err(|misfit| {
         shared.metrics.count(Counter::GrantMisfit);
         let why = match misfit {
-            Misfit::Outside => {
+            AssignmentError::Outside => {
                 shared.metrics.hit(Limit::OutsideNetworks);
                 Why::CallRefused
             }
@@ -45,7 +47,7 @@ pub fn check(shared: &SharedState, ids: SessionIds, profile: &mut Profile) -> Re
 }
 
 /// How many sessions the user has open besides `ids`.
-pub fn other_sessions(shared: &SharedState, ids: SessionIds, name: &[u8]) -> u32 {
+pub fn other_sessions(shared: &ControlPlaneState, ids: SessionIds, name: &[u8]) -> u32 {
     let users = shared.subscribers.users.load();
     if !users.same_user().is_case_sensitive(name) {
         let spellings = users.same_user().spellings(name);
@@ -71,7 +73,7 @@ pub fn denial(rejection: &Rejection) -> Denial {
 }
 
 /// Counts a rejection by its cause.
-pub fn count_rejection(shared: &SharedState, rejection: &Rejection) {
+pub fn count_rejection(shared: &ControlPlaneState, rejection: &Rejection) {
     match rejection {
         Rejection::TooManySessions { .. } => {
             shared.metrics.count(Counter::AuthSessionLimit);
@@ -81,12 +83,16 @@ pub fn count_rejection(shared: &SharedState, rejection: &Rejection) {
     }
 }
 
-fn fits(shared: &SharedState, ids: SessionIds, profile: &mut Profile) -> Result<(), Misfit> {
+fn check_networks(
+    shared: &ControlPlaneState,
+    ids: SessionIds,
+    profile: &mut Profile,
+) -> Result<(), AssignmentError> {
     let config = shared.config.load();
     if networks::fixed(profile).next().is_none() {
         return Ok(());
     }
-    let mut own = Own::of(&config);
+    let mut own = InfrastructureAddresses::of(&config);
     let members = shared.cluster.as_ref().map(|members| members.addresses());
     for address in members.into_iter().flatten() {
         own = own.and(address, "the address of a member");
@@ -99,15 +105,20 @@ fn fits(shared: &SharedState, ids: SessionIds, profile: &mut Profile) -> Result<
     }
     route_netmask(shared, &config, &own, profile);
     networks::check(profile, &own)?;
-    if shared.directory.outside() >= OUTSIDE_MAX && brings_outside(&config, profile) {
-        return Err(Misfit::Outside);
+    if shared.directory.outside() >= NON_POOL_NETWORKS_MAX && has_outside_network(&config, profile) {
+        return Err(AssignmentError::Outside);
     }
     Ok(())
 }
 
 /// Turns a Framed-IP-Netmask into a route. A network that is known to be shared stays out of the row, so that
 /// members of an older release do not route it either.
-fn route_netmask(shared: &SharedState, config: &Config, own: &Own, profile: &mut Profile) {
+fn route_netmask(
+    shared: &ControlPlaneState,
+    config: &Config,
+    own: &InfrastructureAddresses,
+    profile: &mut Profile,
+) {
     let Some(network) = profile.network.take() else {
         return;
     };
@@ -125,7 +136,7 @@ fn route_netmask(shared: &SharedState, config: &Config, own: &Own, profile: &mut
     profile.routes.push(route);
 }
 
-fn brings_outside(config: &Config, profile: &Profile) -> bool {
+fn has_outside_network(config: &Config, profile: &Profile) -> bool {
     let wholes = config.whole_networks();
     networks::fixed(profile).any(|net| !wholes.iter().any(|whole| whole.contains(&net)))
 }

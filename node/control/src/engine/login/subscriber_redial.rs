@@ -15,27 +15,32 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::records::SessionRow;
-use holdfast_lns::admission::login_throttle::Call;
+use holdfast_lns::admission::login_throttle::ActiveCallGuard;
 use holdfast_lns::rows::session_kind::{PppRole, SessionKind};
-use holdfast_lns::session::SILENCE;
+use holdfast_lns::session::LIVENESS_TIMEOUT;
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::{SessionIds, TunnelId};
-use holdfast_runtime::members::remote_session_commands::{RemoteOrder, StillThere};
+use holdfast_runtime::members::remote_session_commands::{EchoAnswered, RemoteCommand};
 use holdfast_telemetry::metrics::Counter;
 
-use crate::engine::{SharedState, session_commands};
+use crate::engine::{ControlPlaneState, session_commands};
 
 /// How long it may take to end an unresponsive session through another node.
-const END: Duration = Duration::from_millis(500);
+const SESSION_END_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long the RADIUS server may take to confirm the Stop. After an outage its database has much to write.
-const STOP: Duration = Duration::from_secs(3);
+const ACCOUNTING_STOP_TIMEOUT: Duration = Duration::from_secs(3);
 /// The first and the longest polling interval. The interval grows because thousands of logins wait at once after an
 /// outage.
-const LOOK: Duration = Duration::from_millis(10);
-const LONGEST_LOOK: Duration = Duration::from_millis(200);
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long a call waits before it is authenticated. The delay is zero unless its line redials too often.
-pub fn turn(shared: &SharedState, tunnel: TunnelId, row: &SessionRow, name: &[u8]) -> (Call, Duration) {
+pub fn throttle_login(
+    shared: &ControlPlaneState,
+    tunnel: TunnelId,
+    row: &SessionRow,
+    name: &[u8],
+) -> (ActiveCallGuard, Duration) {
     let lac = shared.lac(tunnel);
     let redials = shared.gate.redials.lock();
     let mut redials = redials.expect("nothing panics with the lines locked");
@@ -45,8 +50,8 @@ pub fn turn(shared: &SharedState, tunnel: TunnelId, row: &SessionRow, name: &[u8
 /// A login that waits for the subscriber's earlier session to answer, or to end and have its Stop confirmed. That takes
 /// at most 5.5 s.
 #[derive(Debug)]
-pub(crate) struct Settling {
-    shared: Arc<SharedState>,
+pub(crate) struct EarlierSessionCheck {
+    shared: Arc<ControlPlaneState>,
     earlier: SessionIds,
     row: Arc<SessionRow>,
     asked_at: Duration,
@@ -58,86 +63,86 @@ pub(crate) struct Settling {
 
 /// What the login does next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Next {
-    /// Call [`Settling::poll`] again after this long.
+pub(crate) enum CheckStep {
+    /// Call [`EarlierSessionCheck::poll`] again after this long.
     Wait(Duration),
-    /// Ask the table whether the Stop with this number is still pending, and call [`Settling::handle_stop`].
+    /// Ask the table whether the Stop with this number is still pending, and call [`EarlierSessionCheck::handle_stop`].
     CheckStop(u64),
     /// Authenticate the subscriber.
     Settled,
 }
 
-impl Settling {
+impl EarlierSessionCheck {
     /// Probes the user's earlier session on the line of the call `ids`. `None` if there is none.
     pub(crate) fn begin(
-        shared: &Arc<SharedState>,
+        shared: &Arc<ControlPlaneState>,
         ids: SessionIds,
         row: &SessionRow,
         name: &[u8],
     ) -> Option<Self> {
         let (earlier, row) =
-            earlier(shared, ids, row, name).filter(|_| !is_planted(Bug::RedialNotSettled))?;
+            find_earlier_session(shared, ids, row, name).filter(|_| !is_planted(Bug::RedialNotSettled))?;
         let asked_at = shared.now().monotonic;
         shared.table.published().signs.expect(earlier);
-        session_commands::send(shared, &RemoteOrder::probe(earlier, &row));
+        session_commands::send(shared, &RemoteCommand::probe(earlier, &row));
         Some(Self {
             shared: shared.clone(),
             earlier,
             row,
             asked_at,
             has_ended: false,
-            until: asked_at + SILENCE + END,
-            pause: LOOK,
+            until: asked_at + LIVENESS_TIMEOUT + SESSION_END_TIMEOUT,
+            pause: MIN_POLL_INTERVAL,
         })
     }
 
-    pub(crate) fn poll(&mut self) -> Next {
+    pub(crate) fn poll(&mut self) -> CheckStep {
         let published = self.shared.table.published();
         if self.has_ended {
             let stop = published.accounting.stop_of(self.earlier);
-            return stop.map_or_else(|| self.back_off(), Next::CheckStop);
+            return stop.map_or_else(|| self.back_off(), CheckStep::CheckStop);
         }
         let facts = self.shared.directory.session(self.earlier.0, self.earlier.1);
         let Some(facts) = facts.filter(|facts| facts.row.acct_session_id == self.row.acct_session_id) else {
             self.shared.metrics.count(Counter::RedialsSettled);
-            (self.has_ended, self.pause) = (true, LOOK);
-            self.until = self.shared.now().monotonic + LOOK + STOP;
-            return Next::Wait(LOOK);
+            (self.has_ended, self.pause) = (true, MIN_POLL_INTERVAL);
+            self.until = self.shared.now().monotonic + MIN_POLL_INTERVAL + ACCOUNTING_STOP_TIMEOUT;
+            return CheckStep::Wait(MIN_POLL_INTERVAL);
         };
         let was_heard_here = facts.shared.last_received().is_some_and(|at| at > self.asked_at);
         match was_heard_here || published.signs.has_come(self.earlier) {
-            true => Next::Settled,
+            true => CheckStep::Settled,
             false => self.back_off(),
         }
     }
 
-    pub(crate) fn handle_stop(&mut self, is_pending: bool) -> Next {
+    pub(crate) fn handle_stop(&mut self, is_pending: bool) -> CheckStep {
         if is_pending {
             self.back_off()
         } else {
-            Next::Settled
+            CheckStep::Settled
         }
     }
 
-    fn back_off(&mut self) -> Next {
+    fn back_off(&mut self) -> CheckStep {
         if self.shared.now().monotonic >= self.until {
-            return Next::Settled;
+            return CheckStep::Settled;
         }
         let pause = self.pause;
-        self.pause = (pause * 2).min(LONGEST_LOOK);
-        Next::Wait(pause)
+        self.pause = (pause * 2).min(MAX_POLL_INTERVAL);
+        CheckStep::Wait(pause)
     }
 }
 
-impl Drop for Settling {
+impl Drop for EarlierSessionCheck {
     fn drop(&mut self) {
         self.shared.table.published().signs.forget(self.earlier);
     }
 }
 
 /// Another open session of this user on the same line as the call `ids`.
-fn earlier(
-    shared: &SharedState,
+fn find_earlier_session(
+    shared: &ControlPlaneState,
     ids: SessionIds,
     row: &SessionRow,
     name: &[u8],
@@ -167,12 +172,12 @@ fn earlier(
 }
 
 /// Notifies this node and the other members that the subscriber of a probed session has replied.
-pub fn tell_all(shared: &SharedState, ids: SessionIds) {
+pub fn broadcast_liveness(shared: &ControlPlaneState, ids: SessionIds) {
     if let Some(facts) = shared.directory.session(ids.0, ids.1) {
         let now = shared.now().monotonic.as_millis();
         facts.shared.note_received(u64::try_from(now).unwrap_or(u64::MAX));
     }
     if let Some(cluster) = &shared.cluster {
-        cluster.order_all(&StillThere(ids).encode());
+        cluster.order_all(&EchoAnswered(ids).encode());
     }
 }

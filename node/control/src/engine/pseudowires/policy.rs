@@ -6,7 +6,7 @@ use std::sync::Arc;
 use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{EthernetRow, Service};
 use holdfast_config::{Config, PseudowireConfig};
-use holdfast_lns::rows::ethernet::{Circuit, PREFIX};
+use holdfast_lns::rows::ethernet::{CircuitSettings, PREFIX};
 use holdfast_lns::rows::v3::remote_end_text;
 use holdfast_lns::tunnel::{CallRefusal, CircuitPolicy};
 use holdfast_protocol::TunnelId;
@@ -16,12 +16,12 @@ use holdfast_protocol::v3::Pseudowire;
 use holdfast_protocol::v3::iana::call_result::UNSUPPORTED_TYPE;
 use holdfast_runtime::table::indexes::directory::TunnelFacts;
 
-use crate::engine::SharedState;
+use crate::engine::ControlPlaneState;
 
 /// The policy of one tunnel. It reads the configuration for each request, so that a reload applies to existing tunnels.
 #[derive(Debug)]
 pub struct ConfiguredCircuits {
-    pub shared: Arc<SharedState>,
+    pub shared: Arc<ControlPlaneState>,
     pub tunnel: TunnelId,
 }
 
@@ -52,7 +52,7 @@ impl CircuitPolicy for ConfiguredCircuits {
         )
     }
 
-    fn find(&self, requested: &Pseudowire) -> Result<Circuit, ResultCode> {
+    fn find(&self, requested: &Pseudowire) -> Result<CircuitSettings, ResultCode> {
         let config = self.shared.config.load();
         let wire = check(self.requested(&config, requested), requested)?;
         match refusal(&self.shared, &config, wire) {
@@ -109,7 +109,11 @@ pub(super) fn lac_of<'a>(config: &Config, tunnel: &'a TunnelFacts) -> Option<&'a
 }
 
 /// Returns why a pseudowire cannot get a session now. A missing TUN interface does not matter to pseudowires.
-pub(super) fn refusal(shared: &SharedState, config: &Config, wire: &PseudowireConfig) -> Option<CallRefusal> {
+pub(super) fn refusal(
+    shared: &ControlPlaneState,
+    config: &Config,
+    wire: &PseudowireConfig,
+) -> Option<CallRefusal> {
     let of_lac = wire.lac.as_deref().and_then(|name| match config.lac_named(name) {
         Some(lac) if lac.allowed => {
             let is_full = lac
@@ -131,7 +135,11 @@ pub(super) fn refusal(shared: &SharedState, config: &Config, wire: &PseudowireCo
 }
 
 /// Builds the current settings for a session of this pseudowire.
-pub(super) fn circuit(shared: &SharedState, config: &Config, wire: &PseudowireConfig) -> Circuit {
+pub(super) fn circuit(
+    shared: &ControlPlaneState,
+    config: &Config,
+    wire: &PseudowireConfig,
+) -> CircuitSettings {
     let index = shared.directory.circuits();
     let mut row = EthernetRow::default();
     (row.name, row.trunk, row.vlan) = (
@@ -152,7 +160,7 @@ pub(super) fn circuit(shared: &SharedState, config: &Config, wire: &PseudowireCo
         .as_ref()
         .and_then(|name| config.policies.iter().find(|policy| policy.name == *name));
     let of_lac = || config.lac_named(wire.lac.as_ref()?)?.cookie;
-    Circuit {
+    CircuitSettings {
         ethernet: row,
         service: policy.map_or_else(Service::default, |policy| Service {
             policy: policy.name.clone(),

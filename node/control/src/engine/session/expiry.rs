@@ -10,14 +10,14 @@ use holdfast_ppp::Cause;
 use super::SessionEngine;
 
 impl SessionEngine {
-    /// See [`expiry::wait`]. `None` unless the session is online and has a date that it has not acted on.
+    /// See [`expiry::time_until_recheck`]. `None` unless the session is online and has a date that it has not acted on.
     pub(super) fn expiry_wait(&self) -> Option<Duration> {
         let shared = &self.shard.shared;
         let is_online = self.passed_on.is_some() || self.core().is_some_and(|core| core.row().is_open());
         if !is_online || self.has_expired {
             return None;
         }
-        Some(expiry::wait(
+        Some(expiry::time_until_recheck(
             shared.directory.expiry(self.ids())?,
             shared.clock.unix(),
         ))
@@ -31,7 +31,7 @@ impl SessionEngine {
         self.has_expired = true;
         if self.passed_on.is_some() {
             self.on_ended(Cause::SessionTimeout);
-            return self.end_for(Cause::SessionTimeout, expiry::reason());
+            return self.terminate_switched(Cause::SessionTimeout, expiry::reason());
         }
         self.run(|core, now| {
             core.give_reason(expiry::reason());

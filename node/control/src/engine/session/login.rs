@@ -11,30 +11,30 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_aaa::radius::client::Discarded;
+use holdfast_aaa::radius::client::DiscardedReply;
 use holdfast_cluster::records::Why;
 use holdfast_lns::reason;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::session::{Denial, Grant, Phase, Progress};
 use holdfast_lns::tunnel::SessionRequest;
 use holdfast_ppp::AuthRequest;
-use holdfast_runtime::messages::{Answered, SessionOrder};
+use holdfast_runtime::messages::{AccessResult, SessionCommand};
 use holdfast_telemetry::logging::Escaped;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::throttled;
 
 use super::{SessionEngine, SessionInput};
 use crate::engine::login::authentication;
-use crate::engine::login::subscriber_redial::{self, Next, Settling};
-use crate::engine::trace_events::Said;
-use crate::engine::{Mail, Output, sites};
+use crate::engine::login::subscriber_redial::{self, CheckStep, EarlierSessionCheck};
+use crate::engine::trace_events::SessionEvent;
+use crate::engine::{ActorMessage, Output, sites};
 
 const LOG_TARGET: &str = "holdfast::actors::session::login";
 
 /// How often an open RADIUS request is checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A call that ends after waiting this long for RADIUS, or for IPCP, is recorded as having failed there.
-const OVERDUE: Duration = Duration::from_secs(2);
+const OVERDUE_AFTER: Duration = Duration::from_secs(2);
 
 /// A login that is not decided yet.
 #[derive(Debug)]
@@ -42,15 +42,15 @@ pub(super) struct Login {
     number: u64,
     /// The number by which the core identifies its request.
     serial: u32,
-    stage: Stage,
+    stage: LoginState,
 }
 
 #[derive(Debug)]
-enum Stage {
+enum LoginState {
     /// The line redials too often.
     Delayed(Box<AuthRequest>),
     /// The subscriber's earlier session is being checked.
-    Settling(Box<AuthRequest>, Settling),
+    Settling(Box<AuthRequest>, EarlierSessionCheck),
     AtRadius {
         waited: Duration,
         /// The RADIUS client gives up the request once this is dropped.
@@ -62,7 +62,7 @@ impl SessionEngine {
     /// Ends the pending login, if there is one, with this decision.
     pub fn decide(&mut self, decision: Result<Grant, Denial>) {
         if let Some(login) = self.login.take() {
-            self.decided(login.serial, decision);
+            self.apply_decision(login.serial, decision);
         }
     }
 
@@ -78,7 +78,7 @@ impl SessionEngine {
         let stage = self.login.as_ref().map(|login| &login.stage);
         Some(
             self.core()?
-                .progress(matches!(stage, Some(Stage::AtRadius { .. }))),
+                .progress(matches!(stage, Some(LoginState::AtRadius { .. }))),
         )
     }
 
@@ -86,18 +86,18 @@ impl SessionEngine {
         match self.kind() {
             Some(SessionKind::Site(site)) => {
                 let granted = sites::grant(&self.shard.shared, &site.name);
-                return self.decided(serial, granted);
+                return self.apply_decision(serial, granted);
             }
             Some(SessionKind::Terminated | SessionKind::Ethernet | SessionKind::Switched(_)) | None => {}
         }
-        if self.goes_by_name(&request) {
+        if self.switch_by_user_name(&request) {
             return;
         }
         self.login = None;
         let number = self.shard.entropy.borrow_mut().next_u64();
         match self.redial_delay(&request) {
-            Duration::ZERO => self.settle_earlier((number, serial), request),
-            delay => self.wait((number, serial), Stage::Delayed(request), delay),
+            Duration::ZERO => self.check_earlier_session((number, serial), request),
+            delay => self.wait((number, serial), LoginState::Delayed(request), delay),
         }
     }
 
@@ -106,13 +106,13 @@ impl SessionEngine {
             return;
         };
         match stage {
-            Stage::Delayed(request) => self.settle_earlier((number, serial), request),
-            Stage::Settling(request, mut settling) => {
+            LoginState::Delayed(request) => self.check_earlier_session((number, serial), request),
+            LoginState::Settling(request, mut settling) => {
                 let next = settling.poll();
-                self.follow_earlier((number, serial), request, settling, next);
+                self.continue_earlier_check((number, serial), request, settling, next);
             }
-            stage @ Stage::AtRadius { .. } => {
-                self.keep_login((number, serial), stage);
+            stage @ LoginState::AtRadius { .. } => {
+                self.store_login((number, serial), stage);
                 self.shard.emit(Output::InspectRadius(self.ids(), number));
             }
         }
@@ -120,31 +120,31 @@ impl SessionEngine {
 
     pub(super) fn on_earlier_stop(&mut self, number: u64, is_pending: bool) {
         if let Some(login) = self.take_login(number)
-            && let Stage::Settling(request, mut settling) = login.stage
+            && let LoginState::Settling(request, mut settling) = login.stage
         {
             let next = settling.handle_stop(is_pending);
-            self.follow_earlier((number, login.serial), request, settling, next);
+            self.continue_earlier_check((number, login.serial), request, settling, next);
         }
     }
 
     /// Prepares the reason that the history gets if the call ends before RADIUS answers.
-    pub(super) fn on_radius_pending(&mut self, number: u64, discarded: Option<Discarded>) {
+    pub(super) fn on_radius_pending(&mut self, number: u64, discarded: Option<DiscardedReply>) {
         let Some(mut login) = self.take_login(number) else {
             return;
         };
-        let Stage::AtRadius { waited, .. } = &mut login.stage else {
+        let LoginState::AtRadius { waited, .. } = &mut login.stage else {
             return;
         };
         *waited += CHECK_INTERVAL;
         let overdue = match discarded {
             Some(discarded) => Some(reason::of(Why::RadiusSilent, discarded.to_string())),
-            None => (*waited >= OVERDUE).then(|| reason::of(Why::RadiusSilent, "")),
+            None => (*waited >= OVERDUE_AFTER).then(|| reason::of(Why::RadiusSilent, "")),
         };
         self.wait((number, login.serial), login.stage, CHECK_INTERVAL);
         self.run(|core, _| core.set_radius_overdue(overdue));
     }
 
-    pub(super) fn on_radius_answer(&mut self, answered: &Answered) {
+    pub(super) fn on_radius_answer(&mut self, answered: &AccessResult) {
         let Some(login) = self.take_login(answered.question) else {
             return;
         };
@@ -155,9 +155,9 @@ impl SessionEngine {
         }
         match decision {
             Ok(grant) if !grant.profile.next.is_empty() => {
-                self.goes_by_order(&answered.request, grant.profile)
+                self.switch_by_radius(&answered.request, grant.profile)
             }
-            decision => self.decided(login.serial, decision),
+            decision => self.apply_decision(login.serial, decision),
         }
     }
 
@@ -171,7 +171,10 @@ impl SessionEngine {
         if !row.is_open() && SessionKind::of(row).has_subscriber() && core.progress(false).phase == Phase::Ncp
         {
             let stuck = reason::of(Why::NoAddressesAgreed, "the call ended during IPCP or IPV6CP");
-            self.request(SessionRequest::Refused(Some(reason::of_user(stuck, core.name()))));
+            self.request(SessionRequest::Refused(Some(reason::with_user(
+                stuck,
+                core.name(),
+            ))));
             self.is_stuck_in_ncp = true;
         }
     }
@@ -183,7 +186,7 @@ impl SessionEngine {
         self.shard.has_session(self.ids()).then_some(*login)
     }
 
-    fn keep_login(&mut self, (number, serial): (u64, u32), stage: Stage) {
+    fn store_login(&mut self, (number, serial): (u64, u32), stage: LoginState) {
         self.login = Some(Box::new(Login {
             number,
             serial,
@@ -191,9 +194,9 @@ impl SessionEngine {
         }));
     }
 
-    fn wait(&mut self, (number, serial): (u64, u32), stage: Stage, delay: Duration) {
-        self.keep_login((number, serial), stage);
-        let mail = Mail::Session(self.ids(), SessionInput::LoginTimer(number));
+    fn wait(&mut self, (number, serial): (u64, u32), stage: LoginState, delay: Duration) {
+        self.store_login((number, serial), stage);
+        let mail = ActorMessage::Session(self.ids(), SessionInput::LoginTimer(number));
         self.shard.emit(Output::Later(delay, mail));
     }
 
@@ -204,7 +207,7 @@ impl SessionEngine {
             return Duration::ZERO;
         };
         let (call, delay) =
-            subscriber_redial::turn(&self.shard.shared, self.tunnel, core.row(), &request.name);
+            subscriber_redial::throttle_login(&self.shard.shared, self.tunnel, core.row(), &request.name);
         self.call = Some(call);
         if delay.is_zero() {
             return delay;
@@ -223,37 +226,37 @@ impl SessionEngine {
         );
         self.trace(|| {
             let text = "too many consecutive login attempts from this line";
-            Said::Words(format!("{text}: authentication is delayed by {seconds:.1} s"))
+            SessionEvent::Words(format!("{text}: authentication is delayed by {seconds:.1} s"))
         });
         delay
     }
 
-    fn settle_earlier(&mut self, login: (u64, u32), request: Box<AuthRequest>) {
+    fn check_earlier_session(&mut self, login: (u64, u32), request: Box<AuthRequest>) {
         let probe = |core: &holdfast_lns::session::Session| {
-            Settling::begin(&self.shard.shared, self.ids(), core.row(), &request.name)
+            EarlierSessionCheck::begin(&self.shard.shared, self.ids(), core.row(), &request.name)
         };
         match self.core().and_then(probe) {
             Some(mut settling) => {
                 let next = settling.poll();
-                self.follow_earlier(login, request, settling, next);
+                self.continue_earlier_check(login, request, settling, next);
             }
             None => self.check_credentials(login, request),
         }
     }
 
-    fn follow_earlier(
+    fn continue_earlier_check(
         &mut self,
         login: (u64, u32),
         request: Box<AuthRequest>,
-        settling: Settling,
-        next: Next,
+        settling: EarlierSessionCheck,
+        next: CheckStep,
     ) {
         match next {
-            Next::Wait(delay) => self.wait(login, Stage::Settling(request, settling), delay),
-            Next::CheckStop(sequence) if self.query_stop(login.0, sequence) => {
-                self.keep_login(login, Stage::Settling(request, settling));
+            CheckStep::Wait(delay) => self.wait(login, LoginState::Settling(request, settling), delay),
+            CheckStep::CheckStop(sequence) if self.query_stop(login.0, sequence) => {
+                self.store_login(login, LoginState::Settling(request, settling));
             }
-            Next::CheckStop(_) | Next::Settled => self.check_credentials(login, request),
+            CheckStep::CheckStop(_) | CheckStep::Settled => self.check_credentials(login, request),
         }
     }
 
@@ -262,7 +265,7 @@ impl SessionEngine {
         let (shared, ids) = (self.shard.shared.clone(), self.ids());
         self.shard.shared.table.query(move |table| {
             let is_pending = table.owed(sequence).is_some();
-            shared.order_session(ids, SessionOrder::EarlierStop { login, is_pending });
+            shared.order_session(ids, SessionCommand::EarlierStop { login, is_pending });
         })
     }
 
@@ -275,10 +278,10 @@ impl SessionEngine {
         match authentication::begin(&self.shard, self.ids(), login, core.row(), request, || {
             self.span()
         }) {
-            Some(decision) => self.decided(serial, decision),
+            Some(decision) => self.apply_decision(serial, decision),
             None => {
-                self.trace(|| Said::Words("waiting for RADIUS".to_owned()));
-                let stage = Stage::AtRadius {
+                self.trace(|| SessionEvent::Words("waiting for RADIUS".to_owned()));
+                let stage = LoginState::AtRadius {
                     waited: Duration::ZERO,
                     _wanted: wanted,
                 };
@@ -287,17 +290,17 @@ impl SessionEngine {
         }
     }
 
-    fn decided(&mut self, serial: u32, decision: Result<Grant, Denial>) {
+    fn apply_decision(&mut self, serial: u32, decision: Result<Grant, Denial>) {
         if decision.is_ok()
             && !self.shard.shared.gate.carries
             && self.kind().is_none_or(SessionKind::has_subscriber)
         {
-            return self.clear_for_want_of_tun();
+            return self.clear_without_tun();
         }
-        self.trace(|| Said::decided(&decision));
+        self.trace(|| SessionEvent::decided(&decision));
         if decision.is_ok() {
-            let mail = Mail::Session(self.ids(), SessionInput::NcpOverdue);
-            self.shard.emit(Output::Later(OVERDUE, mail));
+            let mail = ActorMessage::Session(self.ids(), SessionInput::NcpOverdue);
+            self.shard.emit(Output::Later(OVERDUE_AFTER, mail));
         }
         self.run(|core, now| match decision {
             Ok(grant) => core.handle_grant(now, serial, grant),

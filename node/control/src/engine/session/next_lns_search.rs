@@ -7,17 +7,17 @@ use std::time::Duration;
 
 use holdfast_cluster::records::{Reason, TunnelState, Why};
 use holdfast_lns::reason;
-use holdfast_lns::switching::lns_selection::PassedOn;
+use holdfast_lns::switching::lns_selection::LnsSelection;
 use holdfast_protocol::TunnelId;
 
-use crate::engine::dialler::{self, Found, Target};
-use crate::engine::{ShardContext, SharedState};
+use crate::engine::dialler::{self, DialOutcome, Target};
+use crate::engine::{ControlPlaneState, ShardContext};
 
-const LOOP: &str = "switching loop: the next LNS is this LNS, or the LAC that the call came from";
+const LOOP_DETAIL: &str = "switching loop: the next LNS is this LNS, or the LAC that the call came from";
 
 /// The state of the search between attempts.
 #[derive(Debug)]
-pub(super) struct Search {
+pub(super) struct NextLnsSearch {
     /// The tunnel of the inbound call.
     from: TunnelId,
     /// Every address that was tried or is queued, as a target.
@@ -32,7 +32,7 @@ pub(super) struct Search {
     failure: Option<Reason>,
 }
 
-impl Search {
+impl NextLnsSearch {
     /// Returns the search, and its targets in order. Cached DNS names are replaced by their addresses; other names are
     /// resolved in their turn.
     pub(super) fn begin(
@@ -64,24 +64,24 @@ impl Search {
     pub(super) fn find_tunnel(
         &mut self,
         shard: &ShardContext,
-        core: &mut PassedOn<Target>,
+        core: &mut LnsSelection<Target>,
     ) -> Option<TunnelId> {
         let (target, now) = (core.target()?.clone(), shard.now().monotonic);
         self.asked = None;
         match dialler::dial(shard, &target) {
-            Found::Tunnel(tunnel) => {
+            DialOutcome::Tunnel(tunnel) => {
                 self.asked = Some((tunnel, is_established(&shard.shared, tunnel)));
                 core.handle_tunnel(now, Some(tunnel));
                 return Some(tunnel);
             }
-            Found::Opening => core.handle_tunnel(now, None),
-            Found::Refused(reason) => core.handle_unusable(reason),
-            Found::Unresolved => self.resolve(shard, core, &target),
+            DialOutcome::Opening => core.handle_tunnel(now, None),
+            DialOutcome::Refused(reason) => core.handle_unusable(reason),
+            DialOutcome::Unresolved => self.resolve(shard, core, &target),
         }
         None
     }
 
-    fn resolve(&mut self, shard: &ShardContext, core: &mut PassedOn<Target>, target: &Target) {
+    fn resolve(&mut self, shard: &ShardContext, core: &mut LnsSelection<Target>, target: &Target) {
         let resolved = dialler::resolve(shard, &target.endpoint);
         if resolved.is_pending {
             return core.handle_tunnel(shard.now().monotonic, None);
@@ -96,12 +96,12 @@ impl Search {
     }
 
     /// Targets for those addresses that are new to this search and lead to no loop.
-    fn list(&mut self, shared: &SharedState, target: &Target, addresses: &[SocketAddr]) -> Vec<Target> {
+    fn list(&mut self, shared: &ControlPlaneState, target: &Target, addresses: &[SocketAddr]) -> Vec<Target> {
         let first = self.listed.len();
         for address in addresses {
             if self.is_loop(shared, *address) {
                 self.failure
-                    .get_or_insert_with(|| reason::of(Why::OnwardSilent, LOOP));
+                    .get_or_insert_with(|| reason::of(Why::OnwardSilent, LOOP_DETAIL));
             } else {
                 target.list_at(*address, &mut self.listed);
             }
@@ -109,14 +109,14 @@ impl Search {
         self.listed[first..].to_vec()
     }
 
-    fn is_loop(&self, shared: &SharedState, address: SocketAddr) -> bool {
+    fn is_loop(&self, shared: &ControlPlaneState, address: SocketAddr) -> bool {
         let lac = shared.directory.tunnel(self.from);
         lac.is_some_and(|lac| lac.peer.ip() == address.ip() || lac.local == Some(address))
             || dialler::own_addresses(&shared.config.load()).any(|own| own == address.ip())
     }
 
     /// Records that the target has accepted or refused the call, which proves that its tunnel works.
-    pub(super) fn note_answer(&self, shared: &SharedState, target: &Target, tunnel: TunnelId) {
+    pub(super) fn note_answer(&self, shared: &ControlPlaneState, target: &Target, tunnel: TunnelId) {
         if let Some(destination) = target.destination() {
             dialler::endpoints(shared).note_answer(tunnel, &destination);
         }
@@ -124,10 +124,10 @@ impl Search {
 
     /// Records that `target` has not accepted the call, and queues a second attempt after the other targets where one
     /// may help.
-    pub(super) fn note_not_taken(
+    pub(super) fn record_failure(
         &mut self,
-        shared: &SharedState,
-        core: &mut PassedOn<Target>,
+        shared: &ControlPlaneState,
+        core: &mut LnsSelection<Target>,
         target: &Target,
         (reason, is_silent): (&Reason, bool),
     ) {
@@ -163,19 +163,19 @@ fn in_order(shard: &ShardContext, mut targets: Vec<Target>) -> Vec<Target> {
     targets
 }
 
-fn repeat_once(repeated: &mut Vec<Target>, core: &mut PassedOn<Target>, target: Target) {
+fn repeat_once(repeated: &mut Vec<Target>, core: &mut LnsSelection<Target>, target: Target) {
     if !repeated.iter().any(|known| known.is_same_tunnel(&target)) {
         repeated.push(target.clone());
         core.add_target(target);
     }
 }
 
-fn is_established(shared: &SharedState, tunnel: TunnelId) -> bool {
+fn is_established(shared: &ControlPlaneState, tunnel: TunnelId) -> bool {
     let facts = shared.directory.tunnel(tunnel);
     facts.is_some_and(|facts| facts.state == TunnelState::Established)
 }
 
-fn is_lost(shared: &SharedState, now: Duration, tunnel: TunnelId) -> bool {
+fn is_lost(shared: &ControlPlaneState, now: Duration, tunnel: TunnelId) -> bool {
     !is_established(shared, tunnel) || dialler::endpoints(shared).is_stalled(now, tunnel)
 }
 

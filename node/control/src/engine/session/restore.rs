@@ -11,12 +11,12 @@ use holdfast_lns::session::Session;
 use holdfast_lns::tunnel::{RefusedSession, SessionRequest};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::message::Proxy;
-use holdfast_runtime::messages::TunnelOrder;
+use holdfast_runtime::messages::TunnelCommand;
 
 use super::SessionEngine;
 use crate::engine::login::authorization;
 use crate::engine::sites;
-use crate::engine::supervision::contain;
+use crate::engine::supervision::catch_panic;
 
 /// A session without a core repeats its request to the tunnel after this long.
 const RETRY: Duration = Duration::from_secs(1);
@@ -37,16 +37,16 @@ impl SessionEngine {
     /// keeps panicking is cleared instead.
     pub(super) fn ask_for_row(&self) {
         self.ask_tunnel(match self.given_up {
-            true => TunnelOrder::GiveUpSession(self.id),
-            false => TunnelOrder::BearSession(self.id),
+            true => TunnelCommand::GiveUpSession(self.id),
+            false => TunnelCommand::BearSession(self.id),
         });
     }
 
     /// Sends a command to the tunnel and sets a retry timer. The command can be lost if the table's queue is
     /// full or the tunnel is being restored.
-    fn ask_tunnel(&self, order: TunnelOrder) {
+    fn ask_tunnel(&self, order: TunnelCommand) {
         self.wake_at(Some(self.shard.now().monotonic + RETRY));
-        self.tell_tunnel(order);
+        self.send_to_tunnel(order);
     }
 
     /// Restarts the session after the table has rejected a change. An open session continues without the
@@ -67,7 +67,7 @@ impl SessionEngine {
         self.login = None;
         if self.refusals >= REFUSALS_MAX {
             let user = self.core.take().map(|core| core.name().to_vec());
-            return self.ask_tunnel(TunnelOrder::ClearRefused(self.id, user.unwrap_or_default()));
+            return self.ask_tunnel(TunnelCommand::ClearRefused(self.id, user.unwrap_or_default()));
         }
         let shared = self.shard.shared.clone();
         let (Some(tunnel), Some(session)) = (
@@ -85,7 +85,7 @@ impl SessionEngine {
         if std::mem::take(&mut self.begins_anew) {
             self.request(SessionRequest::BegunAnew);
         }
-        if session_kind::may_be_switched(&row) && self.goes_onward(&row, proxy) {
+        if session_kind::may_be_switched(&row) && self.restore_switching(&row, proxy) {
             return;
         }
         // A request for sequence numbers may have been lost with an earlier core.
@@ -116,7 +116,7 @@ impl SessionEngine {
             }
         };
         let (now, seed) = (self.shard.now(), self.shard.seed());
-        let Some(mut core) = contain(|| Box::new(Session::born(now, config, row, proxy, seed))) else {
+        let Some(mut core) = catch_panic(|| Box::new(Session::born(now, config, row, proxy, seed))) else {
             return self.on_panic();
         };
         core.serve_as(shared.subscribers.duid);

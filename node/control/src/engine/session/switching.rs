@@ -11,71 +11,76 @@ use holdfast_cluster::limits::{NUMBERED_ONWARD_FROM, ONWARD_FROM};
 use holdfast_cluster::records::{Caller, Onward, Reason, SessionRow, Why};
 use holdfast_config::Config;
 use holdfast_io::inbound::is_terminate_request;
-use holdfast_lns::reason::{self, End};
+use holdfast_lns::reason::{self, SessionEnd};
 use holdfast_lns::rows::expiry::ExpiryChange;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::session::SEQUENCE_BLOCK;
 use holdfast_lns::session_change::Change;
 use holdfast_lns::session_timeouts::Timeouts;
 use holdfast_lns::subscriber_profile::{Identity, Profile};
-use holdfast_lns::switching::lns_selection::{self, PassedOn};
-use holdfast_lns::switching::relayed_avps::{self, Moved, Terms};
-use holdfast_lns::tunnel::{Bring, CallRefusal, SessionRequest};
+use holdfast_lns::switching::lns_selection::{self, LnsSelection};
+use holdfast_lns::switching::relayed_avps::{self, SwitchedSettings, SwitchedTraffic};
+use holdfast_lns::tunnel::{CallRefusal, OutboundCall, SessionRequest};
 use holdfast_lns::{rows, terminate_cause};
 use holdfast_ppp::{AuthRequest, Cause};
 use holdfast_protocol::SessionIds;
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{call_result, error_code};
 use holdfast_protocol::message::{Cdn, Proxy};
-use holdfast_runtime::messages::{self, TunnelOrder};
+use holdfast_runtime::messages::{self, TunnelCommand};
 use holdfast_runtime::table::online_log;
 use holdfast_telemetry::logging::Escaped;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::throttled;
 
-use super::next_lns_search::Search;
+use super::next_lns_search::NextLnsSearch;
 use super::{SessionEngine, send};
 use crate::engine::dialler::Target;
 use crate::engine::lcp_terminate;
-use crate::engine::trace_events::Said;
+use crate::engine::trace_events::SessionEvent;
 
 const LOG_TARGET: &str = "holdfast::actors::session::onward";
 
 /// The name, settings and proxy AVPs of a switched session's subscriber.
 #[derive(Debug, Default)]
-pub(super) struct Whose {
+pub(super) struct SwitchedSubscriber {
     user: Vec<u8>,
     /// The accounting attributes and time limits.
-    terms: Terms,
+    terms: SwitchedSettings,
     /// For proxy LCP and proxy authentication.
     proxy: Option<Box<Proxy>>,
 }
 
 /// The state of a switched session.
 #[derive(Debug)]
-pub(super) struct Onwards {
+pub(super) struct SwitchedSession {
     /// The row that was last proposed.
     row: SessionRow,
-    whose: Whose,
-    core: PassedOn<Target>,
+    whose: SwitchedSubscriber,
+    core: LnsSelection<Target>,
     /// `None` once an LNS has accepted the session.
-    search: Option<Box<Search>>,
+    search: Option<Box<NextLnsSearch>>,
     timeouts: Timeouts,
     /// The traffic counters at the last check of the idle timeout.
-    moved: Moved,
+    moved: SwitchedTraffic,
     /// The subscriber has sent an LCP Terminate-Request.
     has_hung_up: bool,
 }
 
-impl Onwards {
-    fn new(row: &SessionRow, whose: Whose, core: PassedOn<Target>, search: Option<Search>) -> Box<Self> {
+impl SwitchedSession {
+    fn new(
+        row: &SessionRow,
+        whose: SwitchedSubscriber,
+        core: LnsSelection<Target>,
+        search: Option<NextLnsSearch>,
+    ) -> Box<Self> {
         Box::new(Self {
             row: row.clone(),
             whose,
             core,
             search: search.map(Box::new),
             timeouts: Timeouts::default(),
-            moved: Moved::default(),
+            moved: SwitchedTraffic::default(),
             has_hung_up: false,
         })
     }
@@ -89,7 +94,7 @@ impl Onwards {
 impl SessionEngine {
     /// Starts, resumes or clears tunnel switching for a session that is being restored. Returns `false` if
     /// the session is not switched. `proxy` contains the user name, if the LAC sent one.
-    pub(super) fn goes_onward(&mut self, row: &SessionRow, proxy: Option<&Proxy>) -> bool {
+    pub(super) fn restore_switching(&mut self, row: &SessionRow, proxy: Option<&Proxy>) -> bool {
         let shared = self.shard.shared.clone();
         let call = shared.directory.onward((self.tunnel, self.id));
         let standing = call.and_then(|call| shared.directory.session(call.0, call.1));
@@ -106,27 +111,27 @@ impl SessionEngine {
             .is_some_and(|passed| passed.search.is_some())
         {
             // Only the tunnel's actor has restarted: the search goes on, and PPP must not begin here.
-            self.follow(|_, _| {});
+            self.run_switching(|_, _| {});
             return true;
         }
         if SessionKind::of(row).next_lns().is_some() || self.passed_on.is_some() {
             // The outbound call ended while this session had no owner.
-            self.clear_passed(
+            self.clear_switched(
                 &reason::of(Why::OnwardCleared, ""),
                 row.user().unwrap_or_default(),
             );
             return true;
         }
         let user = proxy.and_then(|proxy| proxy.authen_name.as_deref());
-        let Some((targets, terms)) = self.destination(user) else {
+        let Some((targets, terms)) = self.configured_targets(user) else {
             return false;
         };
-        let whose = Whose {
+        let whose = SwitchedSubscriber {
             user: user.unwrap_or_default().to_vec(),
             terms,
             proxy: proxy.map(|proxy| Box::new(proxy.clone())),
         };
-        self.pass_on(targets, whose, row);
+        self.start_switching(targets, whose, row);
         true
     }
 
@@ -143,53 +148,58 @@ impl SessionEngine {
         {
             // The name and the time limits from RADIUS were lost with the former owner. The subscriber dials again.
             let reason = reason::of(Why::OnwardSilent, "a failover interrupted the setup");
-            return self.clear_passed(&reason, b"");
+            return self.clear_switched(&reason, b"");
         }
-        let whose = remembered.unwrap_or_else(|| Whose {
+        let whose = remembered.unwrap_or_else(|| SwitchedSubscriber {
             user: row.user().unwrap_or_default().to_vec(),
-            ..Whose::default()
+            ..SwitchedSubscriber::default()
         });
-        self.passed_on = Some(Onwards::new(row, whose, PassedOn::standing(call, attempt), None));
+        self.passed_on = Some(SwitchedSession::new(
+            row,
+            whose,
+            LnsSelection::standing(call, attempt),
+            None,
+        ));
         match recorded {
             // The former owner died before it could write the row.
-            None => self.write_onward(call),
-            Some(_) => self.follow_row(),
+            None => self.store_next_lns(call),
+            Some(_) => self.update_switched_timeouts(),
         }
         let own = shared.directory.session(self.tunnel, self.id);
         if let Some(own) = own.filter(|_| row.sequencing_required) {
             // A request for sequence numbers may have been lost before this restore.
             own.shared.sequence.ask_again();
             if own.shared.sequence.is_used_up() {
-                self.reserve_numbers();
+                self.reserve_switched_sequence();
             }
         }
     }
 
     /// Switches the session if the user name belongs to another LNS. That LNS then authenticates the subscriber.
-    pub(super) fn goes_by_name(&mut self, request: &AuthRequest) -> bool {
-        let Some((targets, terms)) = self.destination(Some(&request.name)) else {
+    pub(super) fn switch_by_user_name(&mut self, request: &AuthRequest) -> bool {
+        let Some((targets, terms)) = self.configured_targets(Some(&request.name)) else {
             return false;
         };
-        self.pass_on_from_here(targets, request, terms);
+        self.switch_after_lcp(targets, request, terms);
         true
     }
 
     /// Switches the session to one of the LNSs that a RADIUS server has named.
-    pub(super) fn goes_by_order(&mut self, request: &AuthRequest, profile: Profile) {
+    pub(super) fn switch_by_radius(&mut self, request: &AuthRequest, profile: Profile) {
         let targets = profile.next.into_iter().map(Target::of_radius).collect();
-        let terms = Terms {
+        let terms = SwitchedSettings {
             identity: profile.identity,
             interim_interval_s: profile.interim_interval_s,
             session_timeout_s: profile.session_timeout_s,
             expires_unix_s: profile.expires_unix_s,
             idle_timeout_s: profile.idle_timeout_s,
         };
-        self.pass_on_from_here(targets, request, terms);
+        self.switch_after_lcp(targets, request, terms);
     }
 
     /// The LNSs of the matching `[[forward]]`, and how the session is accounted. `None` if the session is terminated
     /// here.
-    fn destination(&self, user: Option<&[u8]>) -> Option<(Vec<Target>, Terms)> {
+    fn configured_targets(&self, user: Option<&[u8]>) -> Option<(Vec<Target>, SwitchedSettings)> {
         let shared = &self.shard.shared;
         let config = shared.config.load();
         let profile = shared.directory.tunnel(self.tunnel).map(|tunnel| tunnel.profile);
@@ -197,31 +207,31 @@ impl SessionEngine {
         let forward = config.forward(lac, user)?;
         Some((
             Target::of_forward(forward),
-            terms(&config, lac, user.unwrap_or_default()),
+            default_switched_settings(&config, lac, user.unwrap_or_default()),
         ))
     }
 
     /// Switches a session whose PPP negotiation has begun here.
-    fn pass_on_from_here(&mut self, targets: Vec<Target>, request: &AuthRequest, terms: Terms) {
+    fn switch_after_lcp(&mut self, targets: Vec<Target>, request: &AuthRequest, terms: SwitchedSettings) {
         self.trace(|| {
             let endpoints: Vec<_> = targets.iter().map(ToString::to_string).collect();
-            Said::Words(format!("switching the session to {}", endpoints.join(" or ")))
+            SessionEvent::Words(format!("switching the session to {}", endpoints.join(" or ")))
         });
         let Some(core) = &self.core else { return };
         let row = core.row().clone();
         let proxy = core
             .handed()
-            .and_then(|handed| relayed_avps::proxy(request, handed));
-        let whose = Whose {
+            .and_then(|handed| relayed_avps::build_proxy_avps(request, handed));
+        let whose = SwitchedSubscriber {
             user: request.name.clone(),
             terms,
             proxy: proxy.map(Box::new),
         };
-        self.pass_on(targets, whose, &row);
+        self.start_switching(targets, whose, &row);
     }
 
     /// Starts the search for an LNS that accepts the session.
-    fn pass_on(&mut self, targets: Vec<Target>, whose: Whose, row: &SessionRow) {
+    fn start_switching(&mut self, targets: Vec<Target>, whose: SwitchedSubscriber, row: &SessionRow) {
         let shared = self.shard.shared.clone();
         self.core = None;
         self.login = None;
@@ -237,26 +247,26 @@ impl SessionEngine {
             None
         };
         if crate::engine::login::mppe::of_lac(&shared, self.tunnel) == holdfast_ppp::mppe::Mode::Required {
-            let detail = holdfast_lns::rows::mppe::SWITCHED;
-            return self.clear_passed(&reason::of(Why::Misconfigured, detail), &whose.user);
+            let detail = holdfast_lns::rows::mppe::REJECT_SWITCHED;
+            return self.clear_switched(&reason::of(Why::Misconfigured, detail), &whose.user);
         }
         if let Some(hindrance) = hindrance {
-            return self.clear_passed(&reason::of(Why::OnwardSilent, hindrance), &whose.user);
+            return self.clear_switched(&reason::of(Why::OnwardSilent, hindrance), &whose.user);
         }
         // Table time ensures that later attempts have higher numbers, on any node.
         let first = self.shard.now().table_ms as u32;
-        let (search, targets) = Search::begin(&self.shard, self.tunnel, targets);
-        self.passed_on = Some(Onwards::new(
+        let (search, targets) = NextLnsSearch::begin(&self.shard, self.tunnel, targets);
+        self.passed_on = Some(SwitchedSession::new(
             row,
             whose,
-            PassedOn::begin(targets, first),
+            LnsSelection::begin(targets, first),
             Some(search),
         ));
-        self.follow(|_, _| {});
+        self.run_switching(|_, _| {});
     }
 
     /// Runs `work` on the switching state machine, and carries out its commands.
-    fn follow(&mut self, work: impl FnOnce(&mut PassedOn<Target>, Duration)) {
+    fn run_switching(&mut self, work: impl FnOnce(&mut LnsSelection<Target>, Duration)) {
         let now = self.shard.now().monotonic;
         let Some(passed) = &mut self.passed_on else { return };
         work(&mut passed.core, now);
@@ -265,7 +275,7 @@ impl SessionEngine {
             .as_mut()
             .and_then(|passed| passed.core.poll_output())
         {
-            self.carry_onward(command);
+            self.execute_switching_command(command);
         }
         self.set_timer();
     }
@@ -273,37 +283,37 @@ impl SessionEngine {
     pub(super) fn set_timer(&self) {
         let deadlines = self.passed_on.iter();
         let deadlines = deadlines.flat_map(|passed| [passed.core.poll_timeout(), passed.timeouts.deadline()]);
-        self.wake_for(deadlines.flatten().min());
+        self.wake_at_or_expiry(deadlines.flatten().min());
     }
 
-    fn carry_onward(&mut self, command: lns_selection::Command<Target>) {
+    fn execute_switching_command(&mut self, command: lns_selection::Command<Target>) {
         use lns_selection::Command as C;
         let shared = self.shard.shared.clone();
         match command {
             C::FindTunnel => self.find_tunnel(),
             C::GiveUp(tunnel) => {
-                let order = TunnelOrder::GiveUpBrought((self.tunnel, self.id));
+                let order = TunnelCommand::GiveUpBrought((self.tunnel, self.id));
                 shared.order_tunnel(tunnel, order);
             }
             C::NotTaken {
                 target,
                 reason,
                 is_silent,
-            } => self.on_not_taken(&target, &reason, is_silent),
-            C::Taken(call) => self.on_taken(call),
+            } => self.on_next_lns_failed(&target, &reason, is_silent),
+            C::Taken(call) => self.on_next_lns_accepted(call),
             C::SendFrame(call, frame) => send(&self.shard, call, frame),
             C::Over(reason) => {
                 let Some(passed) = self.passed_on.take() else {
                     return;
                 };
                 if passed.has_hung_up
-                    && relayed_avps::end(&reason).terminate_cause == terminate_cause::LOST_SERVICE
+                    && relayed_avps::session_end(&reason).terminate_cause == terminate_cause::LOST_SERVICE
                 {
                     let end = terminate_cause::USER_REQUEST.into();
-                    return self.clear_call(relayed_avps::cdn(&reason), end, passed.user());
+                    return self.clear_call(relayed_avps::cdn_for_lac(&reason), end, passed.user());
                 }
                 let failure = passed.search.map(|search| search.into_failure());
-                self.clear_passed(failure.as_ref().unwrap_or(&reason), &passed.whose.user);
+                self.clear_switched(failure.as_ref().unwrap_or(&reason), &passed.whose.user);
             }
         }
     }
@@ -324,20 +334,21 @@ impl SessionEngine {
         // A password is sent only to an LNS that has a tunnel secret, because AVP hiding needs the secret.
         let (secret, _) = &target.offer;
         let proxy = passed.whose.proxy.as_deref().filter(|_| secret.is_some());
-        let dial = relayed_avps::dial(&facts.row, target.told, proxy, self.shard.random_block());
+        let dial =
+            relayed_avps::build_outbound_call(&facts.row, target.told, proxy, self.shard.random_block());
         let caller = Caller {
             tunnel_id: ids.0.get().into(),
             session_id: ids.1.get().into(),
             attempt: passed.core.attempt(),
         };
-        let order = TunnelOrder::Bring(Box::new(Bring { caller, dial }));
+        let order = TunnelCommand::Bring(Box::new(OutboundCall { caller, dial }));
         shared.order_tunnel(tunnel, order);
     }
 
     /// Handles a deadline of the search, or a time limit of the session.
-    pub(super) fn look_onward(&mut self) {
+    pub(super) fn on_switching_timeout(&mut self) {
         let reported_until = self.shard.shared.traffic_reported_until();
-        let (now, moved) = (self.shard.now().monotonic, self.moved());
+        let (now, moved) = (self.shard.now().monotonic, self.switched_traffic());
         let Some(passed) = &mut self.passed_on else { return };
         if moved.has_data_since(std::mem::replace(&mut passed.moved, moved)) {
             passed.timeouts.note_traffic(now);
@@ -346,33 +357,33 @@ impl SessionEngine {
         match passed.timeouts.expired(now) {
             Some(cause) => {
                 self.on_ended(cause);
-                self.end_for(cause, reason::of_link(cause));
+                self.terminate_switched(cause, reason::of_link(cause));
             }
-            None => self.follow(PassedOn::handle_timeout),
+            None => self.run_switching(LnsSelection::handle_timeout),
         }
     }
 
     /// The session's traffic, summed over all nodes as far as they have reported it.
-    fn moved(&self) -> Moved {
+    fn switched_traffic(&self) -> SwitchedTraffic {
         let shared = &self.shard.shared;
         let Some(facts) = shared.directory.session(self.tunnel, self.id) else {
-            return Moved::default();
+            return SwitchedTraffic::default();
         };
         let here = facts.shared.totals();
         let members = shared.cluster.as_ref();
         let elsewhere = members.map(|members| members.traffic_elsewhere(&facts.row.acct_session_id));
         let elsewhere = elsewhere.unwrap_or_default();
-        Moved {
+        SwitchedTraffic {
             frames: here.received_packets + here.sent_packets + elsewhere.rx_packets + elsewhere.tx_packets,
             bytes: here.received_octets + here.sent_octets + elsewhere.rx_octets + elsewhere.tx_octets,
         }
     }
 
-    fn on_not_taken(&mut self, target: &Target, reason: &Reason, is_silent: bool) {
+    fn on_next_lns_failed(&mut self, target: &Target, reason: &Reason, is_silent: bool) {
         let shared = &self.shard.shared;
         let Some(passed) = &mut self.passed_on else { return };
         if let Some(search) = &mut passed.search {
-            search.note_not_taken(shared, &mut passed.core, target, (reason, is_silent));
+            search.record_failure(shared, &mut passed.core, target, (reason, is_silent));
         }
         throttled!(
             of shared.lac(self.tunnel) => warn,
@@ -386,12 +397,12 @@ impl SessionEngine {
     }
 
     /// Handles the outcome of an outbound call for this session.
-    pub(super) fn on_onwards(&mut self, told: messages::Onwards) {
-        self.follow(|core, now| core.handle_outcome(now, told.attempt, told.outcome));
+    pub(super) fn on_outbound_call_result(&mut self, told: messages::OutboundCallResult) {
+        self.run_switching(|core, now| core.handle_outcome(now, told.attempt, told.outcome));
     }
 
     /// Records that an LNS has accepted the session. From now on the packet threads forward all its frames.
-    fn on_taken(&mut self, call: SessionIds) {
+    fn on_next_lns_accepted(&mut self, call: SessionIds) {
         let shared = self.shard.shared.clone();
         let Some(passed) = &mut self.passed_on else { return };
         passed.whose.proxy = None;
@@ -399,11 +410,11 @@ impl SessionEngine {
             search.note_answer(&shared, target, call.0);
         }
         shared.metrics.count(Counter::SessionsPassedOn);
-        self.write_onward(call);
+        self.store_next_lns(call);
     }
 
     /// Records the next LNS in the row, for accounting and for operators.
-    fn write_onward(&mut self, call: SessionIds) {
+    fn store_next_lns(&mut self, call: SessionIds) {
         let now = self.shard.now();
         let next = self.shard.shared.directory.tunnel(call.0);
         let (Some(passed), Some(next)) = (&mut self.passed_on, next) else {
@@ -423,20 +434,21 @@ impl SessionEngine {
             name: next.profile.to_string(),
             endpoint: Some(next.peer.into()),
         };
-        passed.row = relayed_avps::row(&passed.row, onward, &passed.whose.user, &passed.whose.terms, now);
+        passed.row =
+            relayed_avps::switched_row(&passed.row, onward, &passed.whose.user, &passed.whose.terms, now);
         let lac = self.shard.shared.directory.tunnel(self.tunnel);
         online_log::log_online(
             self.tunnel,
             lac.as_ref().map_or(&[][..], |lac| &lac.host_name),
             &passed.row,
         );
-        let expiry = ExpiryChange::of_login(passed.whose.terms.expires_unix_s);
+        let expiry = ExpiryChange::from_login(passed.whose.terms.expires_unix_s);
         self.put_row(expiry);
-        self.follow_row();
+        self.update_switched_timeouts();
     }
 
     /// Takes the time limits from the row.
-    fn follow_row(&mut self) {
+    fn update_switched_timeouts(&mut self) {
         if let Some(passed) = &mut self.passed_on {
             passed.timeouts.follow(self.shard.now(), &passed.row);
         }
@@ -444,17 +456,17 @@ impl SessionEngine {
     }
 
     /// Applies new time limits or accounting attributes from a CoA-Request or a Disconnect-Request.
-    pub(super) fn change_passed(&mut self, change: &Change) {
+    pub(super) fn change_switched(&mut self, change: &Change) {
         let Some(passed) = &mut self.passed_on else { return };
         if let Some(row) = change.applied(passed.row.clone()) {
             passed.row = row;
-            self.put_row(ExpiryChange::of_coa(change.expires_unix_s));
-            self.follow_row();
+            self.put_row(ExpiryChange::from_coa(change.expires_unix_s));
+            self.update_switched_timeouts();
         }
     }
 
     /// Reserves another block of sequence numbers. The LAC requires them, and half of the reserved ones are used.
-    pub(super) fn reserve_numbers(&mut self) {
+    pub(super) fn reserve_switched_sequence(&mut self) {
         if let Some(passed) = &mut self.passed_on {
             passed.row.sequence_reserved += SEQUENCE_BLOCK;
             self.put_row(ExpiryChange::Keep);
@@ -474,20 +486,20 @@ impl SessionEngine {
     }
 
     /// Ends the session at the request of an operator or a RADIUS server.
-    pub(super) fn end_passed(&mut self, why: Why) {
-        self.end_for(Cause::Administrative, reason::of(why, ""));
+    pub(super) fn disconnect_switched(&mut self, why: Why) {
+        self.terminate_switched(Cause::Administrative, reason::of(why, ""));
     }
 
     /// Ends the session as a local one would end: LCP Terminate-Request, then a CDN with the cause.
-    pub(super) fn end_for(&mut self, cause: Cause, reason: Reason) {
+    pub(super) fn terminate_switched(&mut self, cause: Cause, reason: Reason) {
         let Some(passed) = self.passed_on.take() else {
             return;
         };
-        lcp_terminate::to(&self.shard, (self.tunnel, self.id));
+        lcp_terminate::send_terminate_request(&self.shard, (self.tunnel, self.id));
         let (cdn, terminate_cause) = rows::cdn(cause);
         self.clear_call(
             cdn,
-            End {
+            SessionEnd {
                 terminate_cause,
                 reason,
             },
@@ -496,17 +508,21 @@ impl SessionEngine {
     }
 
     /// Clears the LAC's call, with the result code of the next LNS if that LNS has sent one.
-    fn clear_passed(&mut self, reason: &Reason, user: &[u8]) {
-        self.clear_call(relayed_avps::cdn(reason), relayed_avps::end(reason), user);
+    fn clear_switched(&mut self, reason: &Reason, user: &[u8]) {
+        self.clear_call(
+            relayed_avps::cdn_for_lac(reason),
+            relayed_avps::session_end(reason),
+            user,
+        );
     }
 
     /// Clears a call that this node cannot serve without a TUN device, and accepted only because it might have been
     /// switched.
-    pub(super) fn clear_for_want_of_tun(&mut self) {
+    pub(super) fn clear_without_tun(&mut self) {
         let Some(core) = self.core.take() else { return };
         let text = CallRefusal::NoTun.text();
         let result = ResultCode::with_error(call_result::GENERAL_ERROR, error_code::TRY_ANOTHER, text);
-        let end = End {
+        let end = SessionEnd {
             terminate_cause: terminate_cause::SERVICE_UNAVAILABLE,
             reason: reason::of(Why::CallRefused, text),
         };
@@ -514,35 +530,35 @@ impl SessionEngine {
         self.clear_call(Cdn::new(result), end, core.name());
     }
 
-    fn clear_call(&mut self, cdn: Cdn, mut end: End, user: &[u8]) {
+    fn clear_call(&mut self, cdn: Cdn, mut end: SessionEnd, user: &[u8]) {
         self.wake_at(None);
         self.passed_on = None;
-        end.reason = reason::of_user(end.reason, user);
+        end.reason = reason::with_user(end.reason, user);
         self.request(SessionRequest::End { cdn, end });
     }
 
     /// Handles a frame that the packet thread could not forward, or its copy of a Terminate-Request.
-    pub(super) fn keep_onward(&mut self, frame: Vec<u8>) {
+    pub(super) fn on_switched_frame(&mut self, frame: Vec<u8>) {
         match &mut self.passed_on {
             Some(passed) if passed.search.is_none() && is_terminate_request(&frame) => {
                 passed.has_hung_up = true;
                 let ending = SessionRequest::Ending(terminate_cause::USER_REQUEST.into());
                 self.request(ending);
             }
-            _ => self.follow(|core, _| core.handle_frame(frame)),
+            _ => self.run_switching(|core, _| core.handle_frame(frame)),
         }
     }
 }
 
 /// Returns the settings of a session that a `[[forward]]` switches. No RADIUS server has accepted it, so its
 /// accounting goes to the servers that would have been asked.
-fn terms(config: &Config, lac: &str, user: &[u8]) -> Terms {
+fn default_switched_settings(config: &Config, lac: &str, user: &[u8]) -> SwitchedSettings {
     let group = config.radius_groups(lac, user).first();
-    Terms {
+    SwitchedSettings {
         identity: Identity {
             server_group: group.cloned().unwrap_or_default(),
             ..Identity::default()
         },
-        ..Terms::default()
+        ..SwitchedSettings::default()
     }
 }

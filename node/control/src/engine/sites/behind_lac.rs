@@ -1,8 +1,8 @@
 //! Sites that are called through a tunnel which a LAC has opened.
 //!
-//! Only a tunnel's owner can place a call in it. The tunnels of the site's `[[lac]]` therefore take turns by the table's
-//! clock, on which all nodes agree, and the owner of the tunnel whose turn it is calls. If two owners call at the change of a
-//! turn, the spare session is cleared.
+//! Only a tunnel's owner can place a call in it. The tunnels of the site's `[[lac]]` therefore take turns by
+//! the table's clock, on which all nodes agree, and the owner of the tunnel whose turn it is calls. If two
+//! owners call at the change of a turn, the spare session is cleared.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -11,11 +11,13 @@ use std::sync::Arc;
 use holdfast_cluster::Initiator;
 use holdfast_config::SiteConfig;
 use holdfast_protocol::{SessionIds, TunnelId};
-use holdfast_runtime::messages::TunnelOrder;
+use holdfast_runtime::messages::TunnelCommand;
 use holdfast_telemetry::metrics::Counter;
 
-use super::{Attempts, close, gives_way_to_peer, hindrance, is_called_by_peer, is_here, open_session};
-use crate::engine::{ShardContext, SharedState};
+use super::{
+    Attempts, blocking_reason, close, is_called_by_peer, open_session, runs_on_shard, yields_to_peer,
+};
+use crate::engine::{ControlPlaneState, ShardContext};
 
 /// The length of a tunnel's turn. It does not divide the maximum redial delay, so that every tunnel is
 /// eventually tried.
@@ -27,7 +29,7 @@ pub struct CallableTunnels(OnceCell<BTreeMap<Arc<str>, Vec<TunnelId>>>);
 
 impl CallableTunnels {
     /// The tunnel of this `[[lac]]` whose turn it is.
-    pub(super) fn current(&self, shared: &SharedState, lac: &str) -> Option<TunnelId> {
+    pub(super) fn current(&self, shared: &ControlPlaneState, lac: &str) -> Option<TunnelId> {
         let tunnels = self
             .0
             .get_or_init(|| shared.directory.callable_tunnels())
@@ -40,14 +42,14 @@ impl CallableTunnels {
 /// Calls a site that has no session, if this shard has the tunnel whose turn it is and an attempt is due.
 pub(super) fn call(shard: &ShardContext, site: &SiteConfig, tunnel: TunnelId, attempts: &mut Attempts) {
     let shared = &shard.shared;
-    let may_call = is_here(shard, tunnel)
+    let may_call = runs_on_shard(shard, tunnel)
         && !shared.gate.departures.is_going(tunnel.group())
-        && hindrance(shared, site).is_none()
+        && blocking_reason(shared, site).is_none()
         && !is_called_by_peer(shared, site);
     let random = || shard.entropy.borrow_mut().next_u16();
     if may_call && attempts.patience.dials(shard.now().monotonic, random()) {
         shared.metrics.count(Counter::SitesDialled);
-        shared.order_tunnel(tunnel, TunnelOrder::CallSite(site.name.clone()));
+        shared.order_tunnel(tunnel, TunnelCommand::CallSite(site.name.clone()));
     }
 }
 
@@ -71,7 +73,7 @@ pub(super) fn clear_surplus(
     sessions.sort_unstable();
     for (position, (is_elsewhere, _, ids)) in sessions.into_iter().enumerate() {
         let is_open = open_session(shared, &site.name).is_some();
-        if position > 0 || is_elsewhere || gives_way_to_peer(shared, site, is_open) {
+        if position > 0 || is_elsewhere || yields_to_peer(shared, site, is_open) {
             end(shard, ids);
         }
     }
@@ -82,8 +84,8 @@ pub(super) fn end(shard: &ShardContext, (tunnel, session): SessionIds) {
     let shared = &shard.shared;
     match shared.directory.tunnel(tunnel).map(|facts| facts.initiator) {
         Some(Initiator::Local) => close(shard, tunnel),
-        Some(Initiator::Peer) if is_here(shard, tunnel) => {
-            shared.order_tunnel(tunnel, TunnelOrder::ClearSite(session))
+        Some(Initiator::Peer) if runs_on_shard(shard, tunnel) => {
+            shared.order_tunnel(tunnel, TunnelCommand::ClearSite(session))
         }
         Some(Initiator::Peer) | None => {}
     }

@@ -13,13 +13,13 @@ use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::throttled;
 
 use super::TunnelEngine;
-use crate::engine::{SharedState, session};
+use crate::engine::{ControlPlaneState, session};
 
 const LOG_TARGET: &str = "holdfast::actors::tunnel::audit";
 
 impl TunnelEngine {
     /// The latest period in which a member may have been riding through; `None` if no member can.
-    pub(super) fn doubt(&self) -> Option<Range<Duration>> {
+    pub(super) fn doubt_period(&self) -> Option<Range<Duration>> {
         let shared = &self.shard.shared;
         let is_possible = shared.cluster.is_some() && shared.table.published().version() >= RIDE_THROUGH_FROM;
         is_possible.then(|| self.shard.ride_through.borrow().decision.doubt.clone())
@@ -37,7 +37,7 @@ impl TunnelEngine {
     }
 
     /// Begins the audit for an outage of the cluster, once. A LAC that stays quiet would never reveal a gap.
-    pub(super) fn follow_outage(&mut self) {
+    pub(super) fn audit_after_outage(&mut self) {
         let outage = self.shard.ride_through.borrow().outage;
         if let Some(outage) = outage.filter(|outage| self.core.is_some() && outage.begun_ms != self.outage_ms)
         {
@@ -112,7 +112,7 @@ impl TunnelEngine {
     }
 }
 
-fn activity(shared: &SharedState, (tunnel, session): SessionIds) -> Option<Activity> {
+fn activity(shared: &ControlPlaneState, (tunnel, session): SessionIds) -> Option<Activity> {
     let facts = shared
         .directory
         .session(tunnel, session)

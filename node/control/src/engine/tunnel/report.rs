@@ -3,12 +3,12 @@
 use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{Reason, SessionRow, Why};
 use holdfast_lns::reason;
-use holdfast_lns::tunnel::{CallRefusal, Occurrence, RefusedSession};
+use holdfast_lns::tunnel::{CallRefusal, RefusedSession, TunnelCounter};
 use holdfast_management::support::disconnect_reasons;
 use holdfast_protocol::CloseReason;
 use holdfast_protocol::iana::stop_result;
-use holdfast_runtime::messages::SessionOrder;
-use holdfast_runtime::table::ended_calls::{Event, TurnedAway};
+use holdfast_runtime::messages::SessionCommand;
+use holdfast_runtime::table::ended_calls::{HistoryEvent, RefusedSetup};
 use holdfast_telemetry::logging::Escaped;
 use holdfast_telemetry::metrics::{Counter, Limit};
 use holdfast_telemetry::{names, throttled};
@@ -33,7 +33,7 @@ impl TunnelEngine {
             refused.refusal
         );
         self.shard
-            .tell_session((self.id, refused.session), SessionOrder::Refused(refused));
+            .send_to_session((self.id, refused.session), SessionCommand::Refused(refused));
     }
 
     pub(super) fn on_closed(&self, reason: &CloseReason) {
@@ -60,7 +60,7 @@ impl TunnelEngine {
                     "wrong tunnel secret: the LAC's challenge response is incorrect; configure the same \
                      secret on the LAC and in its [[lac]] section"
                 );
-                self.turned_away(reason::of(Why::LacSecret, ""), None);
+                self.record_refusal(reason::of(Why::LacSecret, ""), None);
             }
             CloseReason::Peer(Some(result)) if result.result == stop_result::NOT_AUTHORIZED => {
                 throttled!(
@@ -71,11 +71,11 @@ impl TunnelEngine {
                      [[lac]] section"
                 );
                 let refused = reason::of(Why::LacSecret, "the LAC refused to authorize this LNS");
-                self.turned_away(reason::with_text(refused, &result.text), None);
+                self.record_refusal(reason::with_text(refused, &result.text), None);
             }
             CloseReason::Local(_) | CloseReason::Peer(_) | CloseReason::TieLost => {}
         }
-        throttled!(of self.shard.shared.lac(self.id) => info, target: LOG_TARGET, profile = self.profile, reason = disconnect_reasons::tunnel_end(reason), "tunnel closed");
+        throttled!(of self.shard.shared.lac(self.id) => info, target: LOG_TARGET, profile = self.profile, reason = disconnect_reasons::describe_tunnel_close(reason), "tunnel closed");
     }
 
     pub(super) fn on_circuit_up(&self, session: holdfast_protocol::SessionId) {
@@ -92,56 +92,56 @@ impl TunnelEngine {
         self.shard.shared.metrics.count(Counter::CallsRefused);
         let [user, calling] = [&reason.user, &call.calling_number]
             .map(|name| (!name.is_empty()).then(|| tracing::field::display(Escaped(name))));
-        let why = names::shown(&reason.detail);
+        let why = names::escape_for_display(&reason.detail);
         throttled!(of self.shard.shared.lac(self.id) => warn, target: LOG_TARGET, profile = self.profile, why, user, calling, "call refused");
-        self.turned_away(reason, Some(call));
+        self.record_refusal(reason, Some(call));
     }
 
     pub(super) fn trace(&self, came: bool, datagram: &[u8]) {
         let shared = &self.shard.shared;
         if shared.table.published().tracer.is_active() {
-            trace_events::note_control(shared, self.id, came, datagram);
+            trace_events::trace_control(shared, self.id, came, datagram);
         }
     }
 
-    pub(super) fn turned_away(&self, reason: Reason, call: Option<Box<SessionRow>>) {
+    pub(super) fn record_refusal(&self, reason: Reason, call: Option<Box<SessionRow>>) {
         let shared = &self.shard.shared;
         let tunnel = shared.directory.tunnel(self.id);
         let host_name = tunnel.as_ref().map_or(&[][..], |tunnel| &tunnel.host_name);
         let Some(call) = call else {
-            return accept::turned_away(shared, self.peer, host_name, Vec::new(), reason);
+            return accept::record_refusal(shared, self.peer, host_name, Vec::new(), reason);
         };
-        let away = TurnedAway {
+        let away = RefusedSetup {
             lac: self.peer,
             host_name: host_name.to_vec(),
             calling_number: call.calling_number.clone(),
             reason,
         };
-        let event = Event::CallRefused(Box::new(away), call);
+        let event = HistoryEvent::CallRefused(Box::new(away), call);
         shared.table.published().calls_over.note(&shared.metrics, event);
     }
 
-    pub(super) fn count(&self, occurrence: Occurrence) {
+    pub(super) fn count(&self, occurrence: TunnelCounter) {
         let metrics = &self.shard.shared.metrics;
         metrics.count(match occurrence {
-            Occurrence::DigestRefused(error) => {
+            TunnelCounter::DigestRefused(error) => {
                 return v3::report_digest(&self.shard.shared, self.peer, error);
             }
-            Occurrence::ControlReceived => Counter::ControlReceived,
-            Occurrence::CaughtUp => Counter::TunnelsCaughtUp,
-            Occurrence::ControlDuplicate => Counter::ControlDuplicate,
-            Occurrence::ControlDropped => Counter::ControlDropped,
-            Occurrence::ControlRetransmitted => Counter::ControlRetransmitted,
-            Occurrence::CallReceived => Counter::CallsReceived,
-            Occurrence::OutgoingCallReceived => Counter::OutgoingCallsReceived,
+            TunnelCounter::ControlReceived => Counter::ControlReceived,
+            TunnelCounter::CaughtUp => Counter::TunnelsCaughtUp,
+            TunnelCounter::ControlDuplicate => Counter::ControlDuplicate,
+            TunnelCounter::ControlDropped => Counter::ControlDropped,
+            TunnelCounter::ControlRetransmitted => Counter::ControlRetransmitted,
+            TunnelCounter::CallReceived => Counter::CallsReceived,
+            TunnelCounter::OutgoingCallReceived => Counter::OutgoingCallsReceived,
             // `on_call_refused` counts the call.
-            Occurrence::CallRefused(why) => {
+            TunnelCounter::CallRefused(why) => {
                 return limit(why).into_iter().for_each(|limit| metrics.hit(limit));
             }
-            Occurrence::CallHeld => Counter::CallsHeld,
-            Occurrence::CallAbandoned => Counter::CallsAbandoned,
-            Occurrence::SpeedUpdate => Counter::SpeedUpdates,
-            Occurrence::Fault => Counter::ControlMalformed,
+            TunnelCounter::CallHeld => Counter::CallsHeld,
+            TunnelCounter::CallAbandoned => Counter::CallsAbandoned,
+            TunnelCounter::SpeedUpdate => Counter::SpeedUpdates,
+            TunnelCounter::Fault => Counter::ControlMalformed,
         });
     }
 }

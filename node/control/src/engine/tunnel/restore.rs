@@ -8,12 +8,12 @@ use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{SessionRow, SessionState};
 use holdfast_lns::rows::session_kind::{self, SessionKind};
 use holdfast_lns::terminate_cause;
-use holdfast_lns::tunnel::{Birth, StoredRows, Tunnel, tie_breaker};
+use holdfast_lns::tunnel::{RestoreParams, StoredRows, Tunnel, tie_breaker};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{error_code, stop_result};
 use holdfast_protocol::{SessionId, Settings, TunnelId};
-use holdfast_runtime::messages::Image;
+use holdfast_runtime::messages::TunnelSnapshot;
 use holdfast_runtime::table::indexes::directory::Directory;
 use holdfast_telemetry::metrics::Counter;
 
@@ -21,7 +21,7 @@ use super::{TunnelEngine, stop_sessions};
 use crate::engine::called_numbers::ConfiguredNumbers;
 use crate::engine::pseudowires::ConfiguredCircuits;
 use crate::engine::shard::reclaim_tunnel;
-use crate::engine::supervision::contain;
+use crate::engine::supervision::catch_panic;
 use crate::engine::{TimerKey, accept, dialler, sites};
 
 const LOG_TARGET: &str = "holdfast::actors::tunnel::restore";
@@ -55,7 +55,7 @@ impl TunnelEngine {
         reclaim_tunnel(&self.shard.shared, self.id);
     }
 
-    pub(super) fn on_image(&mut self, image: &Image) {
+    pub(super) fn on_image(&mut self, image: &TunnelSnapshot) {
         // Two cores with the same generation could not distinguish the results of their proposals.
         if self.life.is_some_and(|life| image.life <= life) {
             return;
@@ -74,7 +74,7 @@ impl TunnelEngine {
         self.shard.set_timer(TimerKey::Tunnel(self.id), Some(retry));
     }
 
-    fn restore(&mut self, image: &Image) {
+    fn restore(&mut self, image: &TunnelSnapshot) {
         let mut row = image.row.clone();
         if is_planted(Bug::UnacknowledgedForgotten) {
             Arc::make_mut(&mut row).unacknowledged.clear();
@@ -99,7 +99,7 @@ impl TunnelEngine {
             .tunnel(self.id)
             .map(|facts| facts.shared);
         let config = self.shard.shared.config.load();
-        let birth = Birth {
+        let birth = RestoreParams {
             row,
             sessions: &image.sessions,
             life: image.life,
@@ -134,7 +134,7 @@ impl TunnelEngine {
             .filter_map(|row| row.id())
             .collect();
         let now = self.shard.now();
-        match contain(|| Box::new(Tunnel::born(now, settings, &birth))) {
+        match catch_panic(|| Box::new(Tunnel::born(now, settings, &birth))) {
             Some(mut core) => {
                 let (shared, tunnel) = (self.shard.shared.clone(), self.id);
                 if row.is_v3() {
@@ -156,11 +156,11 @@ impl TunnelEngine {
             }
             None => return self.on_panic(),
         }
-        self.begin_life(image);
+        self.finish_restore(image);
     }
 
     /// Repeats the commands that may have been lost with the previous core, and executes the queued ones.
-    fn begin_life(&mut self, image: &Image) {
+    fn finish_restore(&mut self, image: &TunnelSnapshot) {
         if let Some(what) = self.shard.shared.directory.undecodable().of_tunnel(self.id) {
             // Only the owner can keep the tunnel alive. Leaving it in the table would only block its
             // addresses and keep its accounting open.
@@ -196,7 +196,7 @@ impl TunnelEngine {
             let directory = &self.shard.shared.directory;
             let is_current = directory.onward(caller) == Some((self.id, session));
             if !is_current || directory.session(caller.0, caller.1).is_none() {
-                self.clear_brought(session, None);
+                self.clear_outbound_leg(session, None);
             }
         }
         let config = self.shard.shared.config.load_full();
@@ -205,7 +205,7 @@ impl TunnelEngine {
             self.run(|core, now| sites::place_call(core, now, site));
         }
         for order in std::mem::take(&mut self.waiting) {
-            self.carry_out_order(order);
+            self.execute_tunnel_command(order);
         }
     }
 }

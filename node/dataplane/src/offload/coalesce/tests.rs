@@ -7,8 +7,8 @@ use etherparse::PacketBuilder;
 use super::*;
 use crate::checksum::add;
 use crate::samples::gso::segments;
-use crate::samples::packets::{A, B, Tcp, fix, payload, udp};
-use crate::samples::random::{flow, in_order, packets, step};
+use crate::samples::packets::{A, B, Tcp, fix_checksums, payload, udp};
+use crate::samples::random::{any_packet_spec, flow, in_order, packets};
 
 /// Length of the IPv4 and TCP headers without options, and the offset of the TCP flags.
 const HEADERS: usize = 40;
@@ -47,7 +47,7 @@ fn written(packets: &[Vec<u8>]) -> Vec<(VnetHeader, Vec<u8>)> {
 }
 
 /// Returns the number of segments in each output packet, after checking that GSO reproduces the input.
-fn joined(packets: &[Vec<u8>]) -> Vec<usize> {
+fn run_lengths(packets: &[Vec<u8>]) -> Vec<usize> {
     let runs: Vec<Vec<Vec<u8>>> = written(packets).iter().map(segments).collect();
     let (mut went_in, mut came_out) = (packets.to_vec(), runs.concat());
     went_in.sort();
@@ -65,7 +65,7 @@ fn pair(v6: bool, change: impl Fn(&mut Vec<u8>)) -> Vec<Vec<u8>> {
     };
     let mut packets = tcp.train(2);
     change(&mut packets[1]);
-    fix(&mut packets[1]);
+    fix_checksums(&mut packets[1]);
     packets
 }
 
@@ -76,7 +76,7 @@ fn segments_of_one_connection_become_one_packet() {
         panic!("one packet")
     };
     let expected = VnetHeader {
-        kind: Kind::Tcp4,
+        kind: GsoType::Tcp4,
         needs_checksum: true,
         ecn: false,
         header_length: 40,
@@ -91,7 +91,7 @@ fn segments_of_one_connection_become_one_packet() {
         .flat_map(|packet| packet[HEADERS..].to_vec())
         .collect();
     assert_eq!(whole[HEADERS..], payloads);
-    assert_eq!(joined(&packets), [3]);
+    assert_eq!(run_lengths(&packets), [3]);
     let six = Tcp {
         v6: true,
         options: &[1, 1, 8, 10, 0, 0, 0, 1, 0, 0, 0, 2],
@@ -101,10 +101,10 @@ fn segments_of_one_connection_become_one_packet() {
     let (header, whole) = &written(&six)[0];
     assert_eq!(
         (header.kind, header.header_length, header.checksum_start),
-        (Kind::Tcp6, 72, 40)
+        (GsoType::Tcp6, 72, 40)
     );
     assert_eq!(usize::from(word(whole, 4)) + 40, whole.len());
-    assert_eq!(joined(&six), [3]);
+    assert_eq!(run_lengths(&six), [3]);
 }
 
 #[test]
@@ -117,18 +117,18 @@ fn datagrams_of_one_flow_become_one_packet() {
         let ip = if v6 { 40 } else { 20 };
         assert_eq!(
             (header.kind, header.segment, header.checksum_offset),
-            (Kind::Udp, 60, 6)
+            (GsoType::Udp, 60, 6)
         );
         assert_eq!(
             (usize::from(header.checksum_start), whole.len()),
             (ip, ip + 8 + 200)
         );
-        assert_eq!(joined(&packets), [4]);
+        assert_eq!(run_lengths(&packets), [4]);
     }
 }
 
 #[test]
-fn a_lone_packet_stays_as_it_is() {
+fn single_packet_is_unchanged() {
     let packet = Tcp::default().packet();
     assert_eq!(
         written(std::slice::from_ref(&packet)),
@@ -137,7 +137,7 @@ fn a_lone_packet_stays_as_it_is() {
 }
 
 #[test]
-fn what_the_kernel_does_not_take_is_not_made() {
+fn protocols_without_kernel_offload_are_not_coalesced() {
     let packets = [
         Tcp::default().train(2),
         vec![udp(false, 9, 1, 50), udp(false, 9, 2, 50)],
@@ -155,8 +155,8 @@ fn what_the_kernel_does_not_take_is_not_made() {
 
 #[test]
 fn headers_that_differ_end_a_run() {
-    assert_eq!(joined(&pair(false, |_| ())), [2]);
-    assert_eq!(joined(&pair(true, |_| ())), [2]);
+    assert_eq!(run_lengths(&pair(false, |_| ())), [2]);
+    assert_eq!(run_lengths(&pair(true, |_| ())), [2]);
     let v4: [(&str, usize, u8); 17] = [
         ("ECN", 1, 0x03),
         ("DSCP", 1, 0xb8),
@@ -178,7 +178,7 @@ fn headers_that_differ_end_a_run() {
     ];
     for (what, at, bits) in v4 {
         assert_eq!(
-            joined(&pair(false, |packet| packet[at] ^= bits)),
+            run_lengths(&pair(false, |packet| packet[at] ^= bits)),
             [1, 1],
             "{what}"
         );
@@ -192,44 +192,48 @@ fn headers_that_differ_end_a_run() {
         ("acknowledgement", 51, 1),
     ];
     for (what, at, bits) in v6 {
-        assert_eq!(joined(&pair(true, |packet| packet[at] ^= bits)), [1, 1], "{what}");
+        assert_eq!(
+            run_lengths(&pair(true, |packet| packet[at] ^= bits)),
+            [1, 1],
+            "{what}"
+        );
     }
     for flag in [0x02, 0x04, 0x20, 0x40, 0x80] {
         assert_eq!(
-            joined(&pair(false, |packet| packet[FLAGS] ^= flag)),
+            run_lengths(&pair(false, |packet| packet[FLAGS] ^= flag)),
             [1, 1],
             "{flag:#x}"
         );
     }
-    assert_eq!(joined(&pair(false, |packet| packet[FLAGS] ^= ACK)), [1, 1]);
+    assert_eq!(run_lengths(&pair(false, |packet| packet[FLAGS] ^= ACK)), [1, 1]);
 }
 
 /// The reserved bits may be used by an extension that GSO does not support.
 #[test]
-fn segments_with_reserved_bits_join_nothing() {
+fn segments_with_reserved_bits_are_not_coalesced() {
     let mut packets = Tcp::default().train(2);
     for packet in &mut packets {
         packet[32] |= 1;
-        fix(packet);
+        fix_checksums(packet);
     }
-    assert_eq!(joined(&packets), [1, 1]);
+    assert_eq!(run_lengths(&packets), [1, 1]);
 }
 
 /// Builds one packet each for `count` other flows that hash to the same bucket as `first`.
-fn others_in_its_places(first: Tcp, count: usize) -> Vec<Vec<u8>> {
+fn colliding_flows(first: Tcp, count: usize) -> Vec<Vec<u8>> {
     let packet = first.packet();
-    let Form::Flow(layout) = form(&packet) else {
+    let PacketClass::Flow(layout) = classify_packet(&packet) else {
         panic!("it has ports")
     };
-    let places = first_place(&packet, layout);
+    let places = bucket_start(&packet, layout);
     let others = (1..60_000).map(|port| Tcp { port, ..first }.packet());
     let with_address = (1..60_000u16).map(|address| {
         let mut packet = packet.clone();
         packet[14..16].copy_from_slice(&address.to_be_bytes());
-        fix(&mut packet);
+        fix_checksums(&mut packet);
         packet
     });
-    let is_other = |other: &Vec<u8>| first_place(other, layout) == places && other[12..22] != packet[12..22];
+    let is_other = |other: &Vec<u8>| bucket_start(other, layout) == places && other[12..22] != packet[12..22];
     let others: Vec<_> = others
         .take(30_000)
         .chain(with_address)
@@ -242,40 +246,40 @@ fn others_in_its_places(first: Tcp, count: usize) -> Vec<Vec<u8>> {
 
 /// All flows that fit into one hash bucket are coalesced. One more flow closes the oldest run.
 #[test]
-fn a_flow_in_the_place_of_another_ends_its_run() {
+fn full_hash_bucket_evicts_the_oldest_run() {
     let first = Tcp::default();
     let next = Tcp {
         sequence: 1200,
         identification: 9,
         ..first
     };
-    let others = others_in_its_places(first, WAYS);
+    let others = colliding_flows(first, BUCKET_SLOTS);
     let mut packets = first.train(2);
     packets.extend_from_slice(&others[1..]);
     packets.push(next.packet());
-    assert_eq!(joined(&packets), [3, 1, 1, 1]);
+    assert_eq!(run_lengths(&packets), [3, 1, 1, 1]);
     packets.insert(2, others[0].clone());
-    assert_eq!(joined(&packets), [2, 1, 1, 1, 1, 1]);
+    assert_eq!(run_lengths(&packets), [2, 1, 1, 1, 1, 1]);
 }
 
 /// A packet that cannot join its flow's run closes that run, even if other flows share the bucket.
 #[test]
-fn a_run_in_a_place_beside_others_is_not_gone_by() {
+fn unmergeable_packet_closes_its_run_in_a_shared_bucket() {
     let first = Tcp::default();
     let train = first.train(4);
-    for other in others_in_its_places(first, WAYS - 1) {
+    for other in colliding_flows(first, BUCKET_SLOTS - 1) {
         let late = Tcp {
             sequence: 90_000,
             identification: 9,
             ..first
         };
         let packets = [&other, &train[0], &train[1], &late.packet(), &train[2], &train[3]].map(Clone::clone);
-        assert_eq!(joined(&packets), [1, 2, 1, 2]);
+        assert_eq!(run_lengths(&packets), [1, 2, 1, 2]);
     }
 }
 
 #[test]
-fn many_flows_beside_each_other_are_each_joined() {
+fn many_interleaved_flows_are_each_coalesced() {
     let trains: Vec<_> = (0..64)
         .map(|port| {
             Tcp {
@@ -288,20 +292,20 @@ fn many_flows_beside_each_other_are_each_joined() {
     let mixed: Vec<_> = (0..16)
         .flat_map(|at| trains.iter().map(move |train| train[at].clone()))
         .collect();
-    assert_eq!(joined(&mixed), [16; 64]);
+    assert_eq!(run_lengths(&mixed), [16; 64]);
 }
 
 #[test]
-fn psh_and_fin_end_a_run_and_begin_none() {
+fn psh_and_fin_end_a_run_and_cannot_start_one() {
     for flags in [PSH, FIN, PSH | FIN] {
         let mut packets = Tcp::default().train(5);
         packets[2][FLAGS] |= flags;
-        fix(&mut packets[2]);
-        assert_eq!(joined(&packets), [3, 2]);
+        fix_checksums(&mut packets[2]);
+        assert_eq!(run_lengths(&packets), [3, 2]);
         assert_eq!(written(&packets)[0].1[FLAGS], ACK | flags);
         packets.remove(0);
         packets.remove(0);
-        assert_eq!(joined(&packets), [1, 2]);
+        assert_eq!(run_lengths(&packets), [1, 2]);
     }
 }
 
@@ -322,16 +326,16 @@ fn a_shorter_packet_ends_a_run_and_a_longer_one_begins_another() {
         segment(99, 2, 50),
         segment(149, 3, 51),
     ];
-    assert_eq!(joined(&packets), [2, 1, 1]);
+    assert_eq!(run_lengths(&packets), [2, 1, 1]);
     let lengths = [50, 50, 7, 50, 51];
     let datagrams: Vec<_> = (0..5)
         .map(|at| udp(false, 9, at, lengths[usize::from(at)]))
         .collect();
-    assert_eq!(joined(&datagrams), [3, 1, 1]);
+    assert_eq!(run_lengths(&datagrams), [3, 1, 1]);
 }
 
 #[test]
-fn packets_without_payload_join_nothing_and_are_not_overtaken() {
+fn packets_without_payload_are_not_coalesced_or_reordered() {
     let mut packets = Tcp::default().train(3);
     let acknowledgement = Tcp {
         payload: 0,
@@ -341,20 +345,20 @@ fn packets_without_payload_join_nothing_and_are_not_overtaken() {
     };
     packets.insert(2, acknowledgement.packet());
     packets[3][4..6].copy_from_slice(&10u16.to_be_bytes());
-    fix(&mut packets[3]);
-    assert_eq!(joined(&packets), [2, 1, 1]);
+    fix_checksums(&mut packets[3]);
+    assert_eq!(run_lengths(&packets), [2, 1, 1]);
     let empty = [udp(false, 9, 1, 0), udp(false, 9, 2, 0), udp(false, 9, 3, 0)];
-    assert_eq!(joined(&empty), [1, 1, 1]);
+    assert_eq!(run_lengths(&empty), [1, 1, 1]);
 }
 
 #[test]
-fn the_identification_counts_up_or_stays_with_df() {
+fn ipv4_id_must_increment_or_be_constant_with_df() {
     let with = |identifications: [u16; 3], dont_fragment: bool| {
         let mut packets = Tcp::default().train(3);
         for (packet, identification) in packets.iter_mut().zip(identifications) {
             packet[4..6].copy_from_slice(&identification.to_be_bytes());
             packet[6] = if dont_fragment { 0x40 } else { 0 };
-            fix(packet);
+            fix_checksums(packet);
         }
         let written = written(&packets);
         written.iter().map(|run| segments(run).len()).collect::<Vec<_>>()
@@ -372,16 +376,20 @@ fn the_identification_counts_up_or_stays_with_df() {
 }
 
 #[test]
-fn a_wrong_checksum_joins_nothing_and_stays_wrong() {
+fn packet_with_bad_checksum_is_not_coalesced_or_repaired() {
     // Corrupt the payload, the TCP header and the IPv4 header in turn.
     for octet in [60, 36, 10] {
         for (wrong, expected) in [(0, &[1, 2][..]), (1, &[1, 1, 1]), (2, &[2, 1])] {
             let mut packets = Tcp::default().train(3);
             packets[wrong][octet] ^= 0x11;
-            assert_eq!(joined(&packets), expected, "packet {wrong}, octet {octet}");
+            assert_eq!(run_lengths(&packets), expected, "packet {wrong}, octet {octet}");
             let mut datagrams: Vec<_> = (0..3).map(|at| udp(false, 9, at, 50)).collect();
             datagrams[wrong][if octet == 36 { 26 } else { octet }] ^= 0x11;
-            assert_eq!(joined(&datagrams), expected, "datagram {wrong}, octet {octet}");
+            assert_eq!(
+                run_lengths(&datagrams),
+                expected,
+                "datagram {wrong}, octet {octet}"
+            );
         }
     }
 }
@@ -390,19 +398,19 @@ fn a_wrong_checksum_joins_nothing_and_stays_wrong() {
 fn make_zero(packet: &mut [u8], filler: usize, at: usize, form: u16) {
     let filled = add(u32::from(word(packet, filler)), u32::from(word(packet, at))) as u16;
     packet[filler..filler + 2].copy_from_slice(&filled.to_be_bytes());
-    fix(packet);
+    fix_checksums(packet);
     assert!(matches!(word(packet, at), 0 | 0xffff));
     packet[at..at + 2].copy_from_slice(&form.to_be_bytes());
 }
 
 /// One's-complement zero has two encodings, and GSO writes only one of them.
 #[test]
-fn a_checksum_that_gso_would_write_otherwise_joins_nothing() {
+fn zero_checksum_that_gso_would_rewrite_is_not_coalesced() {
     for (form, expected) in [(0, &[2][..]), (0xffff, &[1, 1])] {
         let mut packets = Tcp::default().train(2);
         let end = packets[1].len();
         make_zero(&mut packets[1], end - 2, 36, form);
-        assert_eq!(joined(&packets), expected, "TCP {form:#x}");
+        assert_eq!(run_lengths(&packets), expected, "TCP {form:#x}");
         let mut packets = Tcp::default().train(2);
         make_zero(&mut packets[1], 4, 10, form);
         let mut before = packets[1].clone();
@@ -410,31 +418,35 @@ fn a_checksum_that_gso_would_write_otherwise_joins_nothing() {
         before[4..6].copy_from_slice(&identification.to_be_bytes());
         before[24..28].copy_from_slice(&1000u32.to_be_bytes());
         before.splice(HEADERS.., payload(1000, 100));
-        fix(&mut before);
-        assert_eq!(joined(&[before, packets[1].clone()]), expected, "IPv4 {form:#x}");
+        fix_checksums(&mut before);
+        assert_eq!(
+            run_lengths(&[before, packets[1].clone()]),
+            expected,
+            "IPv4 {form:#x}"
+        );
     }
     for (form, expected) in [(0, &[1, 1][..]), (0xffff, &[2])] {
         let mut datagrams = [udp(false, 9, 0, 50), udp(false, 9, 1, 50)];
         make_zero(&mut datagrams[1], 76, 26, form);
-        assert_eq!(joined(&datagrams), expected, "UDP {form:#x}");
+        assert_eq!(run_lengths(&datagrams), expected, "UDP {form:#x}");
     }
 }
 
 #[test]
-fn datagrams_without_a_checksum_or_with_another_length_join_nothing() {
+fn udp_without_checksum_or_with_wrong_length_is_not_coalesced() {
     let mut datagrams: Vec<_> = (0..3).map(|at| udp(false, 9, at, 50)).collect();
     for datagram in &mut datagrams {
         datagram[26..28].fill(0);
     }
-    assert_eq!(joined(&datagrams), [1, 1, 1]);
+    assert_eq!(run_lengths(&datagrams), [1, 1, 1]);
     let mut datagrams: Vec<_> = (0..3).map(|at| udp(false, 9, at, 50)).collect();
     datagrams[1][25] -= 1;
-    fix(&mut datagrams[1]);
-    assert_eq!(joined(&datagrams), [1, 1, 1]);
+    fix_checksums(&mut datagrams[1]);
+    assert_eq!(run_lengths(&datagrams), [1, 1, 1]);
 }
 
 #[test]
-fn fragments_and_options_join_nothing_and_are_not_overtaken() {
+fn fragments_and_ip_options_are_not_coalesced_or_reordered() {
     let datagram = |at| udp(false, 9, at, 50);
     let mut fragment = datagram(2);
     fragment[6] = 0x20;
@@ -445,7 +457,7 @@ fn fragments_and_options_join_nothing_and_are_not_overtaken() {
     let mut options = datagram(2);
     options.splice(20..20, [1, 1, 1, 1]);
     (options[0], options[3]) = (0x46, options[3] + 4);
-    fix(&mut options);
+    fix_checksums(&mut options);
     for between in [fragment, later, options] {
         let packets = [
             datagram(0),
@@ -454,18 +466,18 @@ fn fragments_and_options_join_nothing_and_are_not_overtaken() {
             datagram(2),
             datagram(3),
         ];
-        assert_eq!(joined(&packets), [2, 1, 2]);
+        assert_eq!(run_lengths(&packets), [2, 1, 2]);
         assert_eq!(written(&packets)[1].1, between);
     }
     let mut extended: Vec<_> = (0..3).map(|_| udp(true, 9, 0, 50)).collect();
     extended[1][6] = 60;
     extended[1].splice(40..40, [17, 0, 1, 4, 0, 0, 0, 0]);
     extended[1][5] += 8;
-    assert_eq!(joined(&extended), [1, 1, 1]);
+    assert_eq!(run_lengths(&extended), [1, 1, 1]);
 }
 
 #[test]
-fn other_protocols_are_passed_by() {
+fn other_protocols_do_not_end_a_run() {
     let mut echo = Vec::new();
     PacketBuilder::ipv4(A, B, 64)
         .icmpv4_echo_request(1, 2)
@@ -473,7 +485,7 @@ fn other_protocols_are_passed_by() {
         .expect("a vector takes it");
     let mut packets = Tcp::default().train(4);
     packets.insert(2, echo);
-    assert_eq!(joined(&packets), [4, 1]);
+    assert_eq!(run_lengths(&packets), [4, 1]);
     let mut echo = Vec::new();
     PacketBuilder::ipv6([0x20; 16], [0x21; 16], 64)
         .icmpv6_echo_request(1, 2)
@@ -485,12 +497,12 @@ fn other_protocols_are_passed_by() {
     }
     .train(4);
     packets.insert(2, echo);
-    assert_eq!(joined(&packets), [4, 1]);
-    assert_eq!(joined(&[vec![], vec![0x45], vec![0x60; 39]]), [1, 1, 1]);
+    assert_eq!(run_lengths(&packets), [4, 1]);
+    assert_eq!(run_lengths(&[vec![], vec![0x45], vec![0x60; 39]]), [1, 1, 1]);
 }
 
 #[test]
-fn flows_beside_each_other_are_each_joined() {
+fn interleaved_flows_are_each_coalesced() {
     let trains: Vec<_> = (0..8)
         .map(|port| {
             Tcp {
@@ -503,13 +515,13 @@ fn flows_beside_each_other_are_each_joined() {
     let mixed: Vec<_> = (0..6)
         .flat_map(|at| trains.iter().map(move |train| train[at].clone()))
         .collect();
-    assert_eq!(joined(&mixed), [6; 8]);
+    assert_eq!(run_lengths(&mixed), [6; 8]);
 }
 
 #[test]
 fn a_run_ends_at_64_packets_and_at_65535_octets() {
     assert_eq!(
-        joined(
+        run_lengths(
             &Tcp {
                 payload: 10,
                 ..Tcp::default()
@@ -519,9 +531,9 @@ fn a_run_ends_at_64_packets_and_at_65535_octets() {
         [64, 64, 2]
     );
     let datagrams: Vec<_> = (0..70).map(|at| udp(true, 9, at, 10)).collect();
-    assert_eq!(joined(&datagrams), [64, 6]);
+    assert_eq!(run_lengths(&datagrams), [64, 6]);
     assert_eq!(
-        joined(
+        run_lengths(
             &Tcp {
                 payload: 1400,
                 ..Tcp::default()
@@ -532,7 +544,7 @@ fn a_run_ends_at_64_packets_and_at_65535_octets() {
     );
     // 40 + 65,495 octets; one more does not fit.
     assert_eq!(
-        joined(
+        run_lengths(
             &Tcp {
                 payload: 13_099,
                 ..Tcp::default()
@@ -542,7 +554,7 @@ fn a_run_ends_at_64_packets_and_at_65535_octets() {
         [5]
     );
     assert_eq!(
-        joined(
+        run_lengths(
             &Tcp {
                 payload: 13_100,
                 ..Tcp::default()
@@ -552,7 +564,7 @@ fn a_run_ends_at_64_packets_and_at_65535_octets() {
         [4, 1]
     );
     assert_eq!(
-        joined(
+        run_lengths(
             &Tcp {
                 payload: 13_095,
                 v6: true,
@@ -563,7 +575,7 @@ fn a_run_ends_at_64_packets_and_at_65535_octets() {
         [5]
     );
     assert_eq!(
-        joined(
+        run_lengths(
             &Tcp {
                 payload: 13_096,
                 v6: true,
@@ -576,11 +588,11 @@ fn a_run_ends_at_64_packets_and_at_65535_octets() {
 }
 
 #[test]
-fn a_full_one_is_emptied_and_begins_anew() {
+fn full_coalescer_is_drained_and_starts_a_new_batch() {
     let packets: Vec<_> = (0..CAPACITY + 3)
         .map(|at| udp(false, at as u16 & 1, (at / 2) as u16, 9))
         .collect();
-    let counts = joined(&packets);
+    let counts = run_lengths(&packets);
     assert_eq!(counts.iter().sum::<usize>(), CAPACITY + 3);
     assert_eq!(counts[counts.len() - 2..], [2, 1]);
     let mut coalescer = Coalescer::new(true, true);

@@ -26,7 +26,7 @@ fn check(flow: &Flow) {
 }
 
 #[test]
-fn the_octets_of_two_tcp_segments_over_ipv4() {
+fn two_tcp_segments_over_ipv4_have_the_expected_bytes() {
     let mut flow = Flow::new(false, false, 5, 3);
     (flow.tcp_options, flow.flags) = (0, 0x99); // CWR, ACK, PSH, FIN
     let (header, packet) = flow.large();
@@ -45,7 +45,7 @@ fn the_octets_of_two_tcp_segments_over_ipv4() {
 }
 
 #[test]
-fn every_kind_as_etherparse_writes_the_single_packets() {
+fn segments_of_every_gso_type_match_etherparse() {
     for ipv6 in [false, true] {
         for udp in [false, true] {
             for (length, segment) in [(65_000, 1348), (2000, 1000), (2001, 1000), (10, 11), (7, 1)] {
@@ -79,7 +79,7 @@ fn a_udp_checksum_of_zero_is_written_as_all_ones() {
     let pseudo = !inverted(checksum::sum(&whole[12..20]) + 17 + 10, false);
     whole[26..28].copy_from_slice(&pseudo.to_be_bytes());
     let header = VnetHeader {
-        kind: Kind::Whole,
+        kind: GsoType::Whole,
         ..header
     };
     finish_checksum(&header, &mut whole).expect("its place is there");
@@ -87,7 +87,7 @@ fn a_udp_checksum_of_zero_is_written_as_all_ones() {
 }
 
 #[test]
-fn what_does_not_fit_together_is_refused() {
+fn vnet_header_that_does_not_match_the_packet_is_rejected() {
     let malformed = |ipv6, udp, change: &dyn Fn(&mut VnetHeader, &mut Vec<u8>)| {
         let (mut header, mut packet) = Flow::new(ipv6, udp, 100, 40).large();
         change(&mut header, &mut packet);
@@ -95,24 +95,24 @@ fn what_does_not_fit_together_is_refused() {
     };
     malformed(false, false, &|header, _| header.segment = 0);
     malformed(false, false, &|header, _| header.needs_checksum = false);
-    malformed(false, false, &|header, _| header.kind = Kind::Whole);
-    malformed(false, false, &|header, _| header.kind = Kind::Tcp6);
-    malformed(false, false, &|header, _| header.kind = Kind::Udp);
+    malformed(false, false, &|header, _| header.kind = GsoType::Whole);
+    malformed(false, false, &|header, _| header.kind = GsoType::Tcp6);
+    malformed(false, false, &|header, _| header.kind = GsoType::Udp);
     malformed(false, false, &|header, _| header.checksum_offset = 6);
     malformed(false, false, &|header, _| header.checksum_start = 24);
     malformed(false, false, &|_, packet| packet[6] = 0x20); // more fragments
     malformed(false, false, &|_, packet| packet[32] = 0x40); // a TCP header of 16 octets
     malformed(false, false, &|_, packet| packet.truncate(100));
-    malformed(true, false, &|header, _| header.kind = Kind::Tcp4);
+    malformed(true, false, &|header, _| header.kind = GsoType::Tcp4);
     malformed(true, false, &|header, _| header.checksum_start = 39);
     malformed(true, false, &|header, _| header.checksum_start = 0xffff);
-    malformed(true, true, &|header, _| header.kind = Kind::Tcp6);
+    malformed(true, true, &|header, _| header.kind = GsoType::Tcp6);
     malformed(true, true, &|header, _| header.checksum_start = 141);
     malformed(false, true, &|_, packet| packet.clear());
 }
 
 #[test]
-fn a_whole_packet_gets_its_checksum_or_is_refused() {
+fn partial_checksum_is_completed_unless_out_of_bounds() {
     for (ipv6, udp) in [(false, false), (false, true), (true, false), (true, true)] {
         let flow = Flow::new(ipv6, udp, 33, 33);
         let (header, mut packet) = flow.large();
@@ -133,7 +133,7 @@ fn a_whole_packet_gets_its_checksum_or_is_refused() {
 
 proptest! {
     #[test]
-    fn what_was_joined_comes_apart_again(
+    fn random_gso_packets_split_into_the_expected_segments(
         (ipv6, udp) in any::<(bool, bool)>(), ip_options in 0usize..11, tcp_options in 0usize..11, identification: u16, sequence: u32,
         flags: u8, payload in prop::collection::vec(any::<u8>(), 1..4000), segment in 1u16..1500,
     ) {
@@ -143,7 +143,7 @@ proptest! {
     }
 
     #[test]
-    fn nothing_the_kernel_says_panics(
+    fn corrupt_gso_packets_and_headers_cause_no_panic(
         (ipv6, udp) in any::<(bool, bool)>(), ip_options in 0usize..4, length in 0usize..300, segment in 1u16..100,
         changes in prop::collection::vec((0usize..120, any::<u8>()), 0..4),
     ) {

@@ -24,7 +24,7 @@ pub(super) const MESSAGES: usize = 64;
 /// Maximum number of buffer ranges in all messages. A typical GSO packet needs at most a quarter of them.
 pub(super) const PIECES: usize = 1024;
 /// Maximum number of buffer ranges per datagram.
-pub(super) const PIECES_OF_ONE: usize = 2;
+pub(super) const PIECES_PER_DATAGRAM: usize = 2;
 /// Maximum number of datagrams per burst (`UDP_MAX_SEGMENTS`; newer kernels accept twice as many).
 pub(super) const SEGMENTS: usize = 64;
 /// Maximum size of a burst: the largest UDP payload in IPv4.
@@ -32,7 +32,7 @@ const BURST_OCTETS: usize = 65_507;
 /// Size of the table of bursts that can still grow. Must be a power of two.
 const OPEN_BURSTS: usize = 128;
 /// Entries per set of that table. Must be a power of two.
-const WAYS: usize = 4;
+const ASSOCIATIVITY: usize = 4;
 const NONE: u16 = u16::MAX;
 
 /// The destination and send options of a datagram.
@@ -93,7 +93,7 @@ impl Bursts {
 
     /// Returns whether another datagram might not fit.
     pub(super) fn is_full(&self) -> bool {
-        self.bursts.len() == MESSAGES || self.pieces.len() + PIECES_OF_ONE > PIECES
+        self.bursts.len() == MESSAGES || self.pieces.len() + PIECES_PER_DATAGRAM > PIECES
     }
 
     /// Adds a datagram made of `pieces` to a burst of at most `segments` datagrams. With `in_order`, it is
@@ -107,11 +107,11 @@ impl Bursts {
         in_order: bool,
     ) {
         let size = pieces.iter().map(Range::len).sum();
-        let place = self.place(destination);
+        let place = self.find_entry(destination);
         let open = self.open[place];
         let joins = self.bursts.get(usize::from(open)).is_some_and(|burst| {
             let youngest = usize::from(open) + 1 == self.bursts.len();
-            burst.destination == *destination && burst.takes(size, segments) && (youngest || !in_order)
+            burst.destination == *destination && burst.can_append(size, segments) && (youngest || !in_order)
         });
         let index = if joins {
             let burst = &mut self.bursts[usize::from(open)];
@@ -139,9 +139,9 @@ impl Bursts {
 
     /// Returns the table entry for `destination`: that of its open burst, else a free one, else that of the
     /// oldest burst in the set.
-    fn place(&self, destination: &Destination) -> usize {
-        let first = hash(destination) & !(WAYS - 1);
-        let ways = first..first + WAYS;
+    fn find_entry(&self, destination: &Destination) -> usize {
+        let first = hash(destination) & !(ASSOCIATIVITY - 1);
+        let ways = first..first + ASSOCIATIVITY;
         let is_same = |at: &usize| {
             let burst = self.bursts.get(usize::from(self.open[*at]));
             burst.is_some_and(|burst| burst.destination == *destination)
@@ -199,7 +199,7 @@ impl Bursts {
 }
 
 impl Burst {
-    fn takes(&self, size: usize, segments: usize) -> bool {
+    fn can_append(&self, size: usize, segments: usize) -> bool {
         size <= self.size && self.datagrams < segments && self.octets + size <= BURST_OCTETS
     }
 
@@ -209,7 +209,10 @@ impl Burst {
     }
 
     /// Iterates over the burst's datagrams. `sorted` holds the ranges of all bursts.
-    pub(super) fn each<'a>(&self, sorted: &'a [Range<usize>]) -> impl Iterator<Item = Datagram> + use<'a> {
+    pub(super) fn iter_datagrams<'a>(
+        &self,
+        sorted: &'a [Range<usize>],
+    ) -> impl Iterator<Item = Datagram> + use<'a> {
         let mut pieces = sorted[self.pieces()].iter().cloned();
         let mut piece = 0..0;
         let (mut left, size) = (self.octets, self.size);
@@ -234,7 +237,7 @@ impl Burst {
 /// The ranges of one datagram.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Datagram {
-    pieces: [Range<usize>; PIECES_OF_ONE],
+    pieces: [Range<usize>; PIECES_PER_DATAGRAM],
     count: usize,
 }
 
@@ -311,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn destinations_may_come_mixed() {
+    fn interleaved_destinations_form_separate_bursts() {
         let mixed = [(1, 100), (2, 60), (1, 100), (2, 60), (1, 30), (1, 100)];
         assert_eq!(bursts(&mixed), [(1, 100, 3), (2, 60, 2), (1, 100, 1)]);
         let other = Destination {
@@ -335,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn a_burst_has_its_limits() {
+    fn burst_is_limited_in_datagrams_and_bytes() {
         assert_eq!(bursts(&[(1, 10); 65]), [(1, 10, 64), (1, 10, 1)]);
         assert_eq!(bursts(&[(1, 1410); 48]), [(1, 1410, 46), (1, 1410, 2)]);
         assert_eq!(bursts(&[(1, 65_507), (1, 1)]), [(1, 65_507, 1), (1, 1, 1)]);
@@ -346,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn what_must_keep_its_order_joins_the_youngest_burst_alone() {
+    fn in_order_datagram_joins_only_the_newest_burst() {
         let mut bursts = Bursts::new();
         for (destination, in_order) in [
             (to(1, 0), true),
@@ -362,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_without_a_gap_are_one() {
+    fn adjacent_ranges_are_merged() {
         let mut bursts = Bursts::new();
         for piece in [0..10, 10..20, 24..34, 34..44] {
             bursts.add(&to(1, 0), &[piece], SEGMENTS, false);
@@ -370,7 +373,7 @@ mod tests {
         bursts.add(&to(1, 0), &[44..46, 60..68], SEGMENTS, false);
         bursts.sort();
         assert_eq!(bursts.sorted(), [0..20, 24..46, 60..68]);
-        let mut each = bursts.all()[0].each(bursts.sorted());
+        let mut each = bursts.all()[0].iter_datagrams(bursts.sorted());
         for expected in [&[0..10][..], &[10..20], &[24..34], &[34..44], &[44..46, 60..68]] {
             assert_eq!(each.next().as_ref().map(Datagram::pieces), Some(expected));
         }
@@ -398,7 +401,7 @@ mod tests {
             bursts.sort();
             let mut left = Vec::new();
             for burst in bursts.all() {
-                let each: Vec<_> = burst.each(bursts.sorted()).collect();
+                let each: Vec<_> = burst.iter_datagrams(bursts.sorted()).collect();
                 prop_assert_eq!(each.len(), burst.datagrams);
                 prop_assert!(each.len() <= SEGMENTS);
                 let (last, others) = each.split_last().expect("no burst is empty");

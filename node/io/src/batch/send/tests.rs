@@ -69,7 +69,7 @@ fn a_burst_arrives_as_the_datagrams_that_it_was_made_of() {
 
 /// A socket with checksums disabled rejects bursts (EINVAL), like a device without checksum offload (EIO).
 #[test]
-fn what_is_refused_as_a_burst_is_sent_one_by_one_and_soon_without_asking() {
+fn rejected_bursts_are_sent_singly_and_gso_is_suspended() {
     let (socket, lac) = ([socket()], lac());
     let mut batch = SendBatch::new(&socket);
     let mut messages = || {
@@ -81,10 +81,10 @@ fn what_is_refused_as_a_burst_is_sent_one_by_one_and_soon_without_asking() {
         messages
     };
     without_checksums(&socket[0], true);
-    for _ in 0..REFUSALS {
+    for _ in 0..GSO_FAILURES_MAX {
         assert_eq!(messages(), 1);
     }
-    let rounds = TRY_AGAIN_AFTER.div_ceil(4);
+    let rounds = GSO_RETRY_AFTER_DATAGRAMS.div_ceil(4);
     for _ in 0..rounds {
         assert_eq!(messages(), 4);
     }
@@ -112,7 +112,7 @@ fn without_checksums(socket: &ShardSocket, without: bool) {
 }
 
 #[test]
-fn each_datagram_of_a_burst_that_cannot_leave_is_counted() {
+fn each_datagram_of_a_failed_burst_is_counted() {
     let (socket, lac) = ([socket()], lac());
     let mut batch = SendBatch::new(&socket);
     let stranger = Destination {
@@ -130,20 +130,23 @@ fn each_datagram_of_a_burst_that_cannot_leave_is_counted() {
 }
 
 #[test]
-fn there_is_room_for_a_large_packet_and_its_parts_in_slots_behind_it() {
+fn buffer_fits_a_held_gso_packet_and_a_slot_after_it() {
     let (socket, lac) = ([socket()], lac());
     let mut batch = SendBatch::new(&socket);
-    while batch.has_room_to_read() {
+    while batch.can_read_packet() {
         batch.push(&to(&lac), 0..9000, false);
         if batch.bursts.is_full() {
             batch.flush(&socket);
         }
     }
-    assert!(batch.used > PACKETS, "the packets fill it, not the messages");
+    assert!(
+        batch.used > PACKET_AREA_SIZE,
+        "the packets fill it, not the messages"
+    );
     batch.flush(&socket);
-    batch.used = PACKETS;
+    batch.used = PACKET_AREA_SIZE;
     let at = batch.hold(65_535);
-    assert_eq!((at, batch.is_full()), (PACKETS + VNET_HEADER, false));
+    assert_eq!((at, batch.is_full()), (PACKET_AREA_SIZE + VNET_HEADER, false));
     batch.push(&to(&lac), HEADROOM..SEND_SLOT, false);
     assert!(batch.is_full());
     batch.flush(&socket);

@@ -14,18 +14,18 @@ use nix::sys::socket::{
 
 use super::*;
 use crate::inbound::{self, INBOUND_CAPACITY};
-use crate::inter_node::tests::Looped;
-use crate::mailbox::HandedOver;
-use crate::packet_loop::Ready;
+use crate::inter_node::tests::LoopbackCluster;
+use crate::mailbox::CrossShardDatagrams;
+use crate::packet_loop::PollSet;
 use crate::packet_loop::backlog::tests::worker;
-use crate::packet_loop::egress::tests::join;
+use crate::packet_loop::egress::tests::join_cluster;
 use crate::poller::Poller;
 use crate::samples::entries::{session, tunnel};
 use crate::tun::{Offload, TunQueue, WriteRing};
 
 /// Creates a worker with TUN offloads and tunnels 4 and 8, each with a session 10. Also returns the LAC's
 /// socket and the other end of the TUN queue.
-fn lns() -> (Worker, UdpSocket, OwnedFd) {
+fn worker_with_two_tunnels() -> (Worker, UdpSocket, OwnedFd) {
     let (mut worker, _, _) = worker();
     let (tun, core) = socketpair(
         AddressFamily::Unix,
@@ -54,12 +54,12 @@ fn lns() -> (Worker, UdpSocket, OwnedFd) {
         ));
         worker.table.apply(TableUpdate::Session(session));
     }
-    worker.look_for_stall(&mut ReceiveBatch::new());
+    worker.check_for_stall(&mut ReceiveBatch::new());
     (worker, lac, core)
 }
 
 /// Builds a data message for `tunnel` that carries a UDP packet from 10.0.0.`source`.
-fn data(tunnel: u8, source: u8, identification: u16) -> Vec<u8> {
+fn data_message(tunnel: u8, source: u8, identification: u16) -> Vec<u8> {
     let mut header = etherparse::Ipv4Header::new(
         28,
         64,
@@ -88,7 +88,7 @@ fn send(lac: &UdpSocket, datagrams: &[Vec<u8>], to: SocketAddr) {
 
 /// Returns the GSO segment size (0 without GSO) and the total length of each packet written to the TUN
 /// device.
-fn written(core: &OwnedFd) -> Vec<(u16, usize)> {
+fn tun_write_sizes(core: &OwnedFd) -> Vec<(u16, usize)> {
     let mut buffer = [0; 70_000];
     std::iter::from_fn(|| {
         let length = recv(core.as_raw_fd(), &mut buffer, MsgFlags::empty()).ok()?;
@@ -100,7 +100,7 @@ fn written(core: &OwnedFd) -> Vec<(u16, usize)> {
 }
 
 /// Returns the packets written to the TUN device, and asserts that none uses GSO.
-fn whole(core: &OwnedFd) -> Vec<Vec<u8>> {
+fn read_non_gso_packets(core: &OwnedFd) -> Vec<Vec<u8>> {
     let mut buffer = [0; 70_000];
     std::iter::from_fn(|| {
         let length = recv(core.as_raw_fd(), &mut buffer, MsgFlags::empty()).ok()?;
@@ -111,22 +111,23 @@ fn whole(core: &OwnedFd) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn each_datagram_of_a_message_is_judged_by_itself_and_packets_of_a_flow_leave_as_one() {
-    let (mut worker, lac, core) = lns();
+fn gro_datagrams_are_classified_separately_and_coalesced_by_flow() {
+    let (mut worker, lac, core) = worker_with_two_tunnels();
     let to = worker.shard.sockets[0].address;
     let datagrams = [
-        data(4, 4, 1),
-        data(8, 8, 1),
-        data(4, 99, 2),
-        data(4, 4, 2),
-        data(9, 4, 3),
-        data(8, 8, 2),
-        data(4, 4, 3),
+        data_message(4, 4, 1),
+        data_message(8, 8, 1),
+        data_message(4, 99, 2),
+        data_message(4, 4, 2),
+        data_message(9, 4, 3),
+        data_message(8, 8, 2),
+        data_message(4, 4, 3),
     ];
     send(&lac, &datagrams, to);
-    lac.send_to(&data(4, 4, 4), to).expect("loopback takes it");
+    lac.send_to(&data_message(4, 4, 4), to)
+        .expect("loopback takes it");
     worker.receive(0, &mut ReceiveBatch::new());
-    assert_eq!(written(&core), [(20, 28 + 4 * 20), (20, 28 + 2 * 20)]);
+    assert_eq!(tun_write_sizes(&core), [(20, 28 + 4 * 20), (20, 28 + 2 * 20)]);
     let totals = worker.shard.counters.totals();
     assert_eq!((totals.received, totals.uplink), (8, 6));
     assert_eq!(totals.dropped(DropReason::SourceAddress), 1);
@@ -139,12 +140,12 @@ fn each_datagram_of_a_message_is_judged_by_itself_and_packets_of_a_flow_leave_as
 }
 
 #[test]
-fn a_refused_large_packet_counts_as_the_packets_in_it() {
-    let (mut worker, lac, core) = lns();
+fn rejected_gso_write_is_counted_per_segment() {
+    let (mut worker, lac, core) = worker_with_two_tunnels();
     drop(core);
     send(
         &lac,
-        &[1, 2, 3].map(|at| data(4, 4, at)),
+        &[1, 2, 3].map(|at| data_message(4, 4, at)),
         worker.shard.sockets[0].address,
     );
     worker.receive(0, &mut ReceiveBatch::new());
@@ -156,11 +157,11 @@ fn a_refused_large_packet_counts_as_the_packets_in_it() {
 #[test]
 fn packets_of_many_flows_are_all_written_in_order() {
     let written_with = |with_ring: bool| {
-        let (mut worker, lac, core) = lns();
+        let (mut worker, lac, core) = worker_with_two_tunnels();
         worker.ring =
             with_ring.then(|| WriteRing::open().expect("io_uring is permitted where the tests run"));
         let datagrams: Vec<_> = (0..40u8)
-            .map(|at| [data(4, 4, 1), data(8, 8, 1)][usize::from(at) % 2].clone())
+            .map(|at| [data_message(4, 4, 1), data_message(8, 8, 1)][usize::from(at) % 2].clone())
             .enumerate()
             .map(|(at, mut datagram)| {
                 // Vary the port, except in the last ten packets. This also invalidates the checksums, so
@@ -173,7 +174,7 @@ fn packets_of_many_flows_are_all_written_in_order() {
         worker.receive(0, &mut ReceiveBatch::new());
         assert_eq!(worker.ring.is_some(), with_ring);
         let expected: Vec<_> = datagrams.iter().map(|datagram| datagram[10..].to_vec()).collect();
-        assert_eq!(whole(&core), expected);
+        assert_eq!(read_non_gso_packets(&core), expected);
         let totals = worker.shard.counters.totals();
         assert_eq!((totals.uplink, totals.dropped(DropReason::TunRefused)), (40, 0));
     };
@@ -182,12 +183,12 @@ fn packets_of_many_flows_are_all_written_in_order() {
 }
 
 #[test]
-fn many_packets_that_the_tun_does_not_take_are_each_counted() {
-    let (mut worker, lac, core) = lns();
+fn rejected_io_uring_writes_are_counted_per_packet() {
+    let (mut worker, lac, core) = worker_with_two_tunnels();
     worker.ring = Some(WriteRing::open().expect("io_uring is permitted where the tests run"));
     drop(core);
     let datagrams: Vec<_> = (0..6)
-        .map(|at| data(4 + 4 * (at % 2), 4 + 4 * (at % 2), 7))
+        .map(|at| data_message(4 + 4 * (at % 2), 4 + 4 * (at % 2), 7))
         .collect();
     send(&lac, &datagrams, worker.shard.sockets[0].address);
     worker.receive(0, &mut ReceiveBatch::new());
@@ -196,38 +197,41 @@ fn many_packets_that_the_tun_does_not_take_are_each_counted() {
 }
 
 #[test]
-fn a_node_that_may_not_forward_drops_each_packet() {
-    let (mut worker, lac, core) = lns();
+fn isolated_node_drops_all_upstream_packets() {
+    let (mut worker, lac, core) = worker_with_two_tunnels();
     worker.shard.forward_until_ms.store(0, Relaxed);
     let mut receive = ReceiveBatch::new();
-    worker.look_for_stall(&mut receive);
+    worker.check_for_stall(&mut receive);
     send(
         &lac,
-        &[1, 2, 3].map(|at| data(4, 4, at)),
+        &[1, 2, 3].map(|at| data_message(4, 4, at)),
         worker.shard.sockets[0].address,
     );
     worker.receive(0, &mut receive);
     assert_eq!(worker.shard.counters.totals().dropped(DropReason::Isolated), 3);
-    assert_eq!(written(&core), []);
+    assert_eq!(tun_write_sizes(&core), []);
     let index = worker.table.find_session(4, 10).expect("it exists");
     assert_eq!(worker.table.session(index).shared.totals().received_packets, 0);
 }
 
 /// A batch that exceeds the coalescer's capacity is written in several parts.
 #[test]
-fn a_batch_of_more_packets_than_are_held_at_once_is_written_whole() {
-    let (mut worker, lac, core) = lns();
+fn batch_larger_than_the_coalescer_is_written_completely() {
+    let (mut worker, lac, core) = worker_with_two_tunnels();
     let mut receive = ReceiveBatch::new();
     let messages = holdfast_dataplane::offload::coalesce::CAPACITY / 64 + 2;
     for message in 0..messages as u16 {
-        let datagrams: Vec<_> = (0..64).map(|at| data(4, 4, message * 64 + at)).collect();
+        let datagrams: Vec<_> = (0..64).map(|at| data_message(4, 4, message * 64 + at)).collect();
         send(&lac, &datagrams, worker.shard.sockets[0].address);
     }
     worker.receive(0, &mut receive);
     // The socket pair that replaces the TUN device cannot hold all packets. The rejected ones must be
     // counted.
     let totals = worker.shard.counters.totals();
-    let packets: usize = written(&core).iter().map(|(_, length)| (length - 28) / 20).sum();
+    let packets: usize = tun_write_sizes(&core)
+        .iter()
+        .map(|(_, length)| (length - 28) / 20)
+        .sum();
     assert_eq!(totals.received, messages as u64 * 64);
     assert_eq!(packets as u64, totals.uplink);
     assert_eq!(
@@ -239,28 +243,28 @@ fn a_batch_of_more_packets_than_are_held_at_once_is_written_whole() {
 
 /// Datagrams from another shard are older than those in this shard's socket.
 #[test]
-fn what_was_handed_over_comes_before_what_waits_in_the_socket() {
-    let (mut worker, lac, core) = lns();
+fn cross_shard_datagrams_are_handled_before_the_socket() {
+    let (mut worker, lac, core) = worker_with_two_tunnels();
     let (from, to) = (
         lac.local_addr().expect("it is bound"),
         worker.shard.sockets[0].address,
     );
-    let handed_over = HandedOver {
+    let handed_over = CrossShardDatagrams {
         via: Via::Plain,
         from,
         to,
-        octets: data(4, 4, 1),
-        segment: data(4, 4, 1).len(),
+        octets: data_message(4, 4, 1),
+        segment: data_message(4, 4, 1).len(),
         tos: 0,
     };
     let neighbour = &worker.shard.shards[0].handed_over;
     neighbour.try_send(handed_over).expect("there is room");
-    let mut longer = data(4, 4, 2);
+    let mut longer = data_message(4, 4, 2);
     longer[13] += 1; // changes the length and breaks the checksum, which prevents coalescing
     longer.push(0);
     lac.send_to(&longer, to).expect("loopback takes it");
     let mut poller = Poller::default();
-    let mut ready = Ready {
+    let mut ready = PollSet {
         trunks: 2 + worker.shard.sockets.len(),
         ring: poller.reserve(),
         wake: poller.add(&*worker.shard.mailbox.wake),
@@ -274,13 +278,13 @@ fn what_was_handed_over_comes_before_what_waits_in_the_socket() {
         tun: None,
         poller,
     };
-    worker.round(&mut ready, &mut ReceiveBatch::new());
-    assert_eq!(written(&core), [(0, 48), (0, 49)]);
+    worker.run_iteration(&mut ready, &mut ReceiveBatch::new());
+    assert_eq!(tun_write_sizes(&core), [(0, 48), (0, 49)]);
 }
 
 #[test]
-fn a_subscriber_that_floods_with_frames_leaves_room_for_control_messages() {
-    let (mut worker, lac, _core) = lns();
+fn ppp_frame_flood_does_not_block_control_messages() {
+    let (mut worker, lac, _core) = worker_with_two_tunnels();
     let (from, to) = (
         lac.local_addr().expect("it is bound"),
         worker.shard.sockets[0].address,
@@ -307,29 +311,29 @@ fn control_traffic_survives_a_stall_unless_the_stall_was_long() {
     let sccrq = vec![0xc8, 2, 0, 12, 0, 0, 0, 0, 0, 0, 0, 0];
     let configure_request = vec![0, 2, 0, 4, 0, 10, 0xff, 3, 0xc0, 0x21, 1, 1, 0, 4];
     for (stalled_ms, expected) in [(250, (2, 1, 1)), (2_000, (1, 0, 3)), (30_000, (0, 0, 4))] {
-        let (mut worker, lac, core) = lns();
+        let (mut worker, lac, core) = worker_with_two_tunnels();
         let (inbound, _control_side) = inbound::channels(1);
         worker.shard.inbound = inbound;
-        for datagram in [&data(4, 4, 1), &hello, &sccrq, &configure_request] {
+        for datagram in [&data_message(4, 4, 1), &hello, &sccrq, &configure_request] {
             let sent = lac.send_to(datagram, worker.shard.sockets[0].address);
             sent.expect("loopback takes it");
         }
         let stalled = std::time::Duration::from_millis(stalled_ms);
         let last_run = crate::clock::since_boot().saturating_sub(stalled);
         worker.stall = crate::process::stall::StallDetector::new(last_run);
-        worker.look_for_stall(&mut ReceiveBatch::new());
+        worker.check_for_stall(&mut ReceiveBatch::new());
         let totals = worker.shard.counters.totals();
         let handled = (totals.control, totals.ppp, totals.dropped(DropReason::Backlog));
         assert_eq!(handled, expected, "after {stalled_ms} ms");
-        assert_eq!(written(&core), []);
+        assert_eq!(tun_write_sizes(&core), []);
     }
 }
 
 /// Clients of stale sessions retry forever. Only a standalone node can be sure that such a session does not
 /// exist.
 #[test]
-fn frames_of_unknown_sessions_are_shown_to_the_control_side_in_a_cluster_and_not_too_many() {
-    let (mut worker, lac, _core) = lns();
+fn unknown_session_frames_are_rate_limited_and_kept_only_in_a_cluster() {
+    let (mut worker, lac, _core) = worker_with_two_tunnels();
     let (from, to) = (
         lac.local_addr().expect("it is bound"),
         worker.shard.sockets[0].address,
@@ -340,15 +344,15 @@ fn frames_of_unknown_sessions_are_shown_to_the_control_side_in_a_cluster_and_not
     let frame = [0, 2, 0, 4, 0, 99, 0xff, 3, 0xc0, 0x21, 1, 1, 0, 4];
     let mut counted = |is_member: bool| {
         if is_member {
-            join(&mut worker, &Looped::new());
+            join_cluster(&mut worker, &LoopbackCluster::new());
         }
-        for _ in 0..EARLY_PER_SECOND + 3 {
+        for _ in 0..EARLY_FRAMES_PER_SECOND + 3 {
             worker.handle_datagram(&mut frame.clone(), from, to);
         }
         let totals = worker.shard.counters.totals();
         (totals.ppp, totals.dropped(DropReason::UnknownSession))
     };
-    let all = u64::from(EARLY_PER_SECOND);
+    let all = u64::from(EARLY_FRAMES_PER_SECOND);
     assert_eq!(counted(false), (0, all + 3));
     assert_eq!(counted(true), (all, all + 3 + 3));
 }
@@ -356,11 +360,11 @@ fn frames_of_unknown_sessions_are_shown_to_the_control_side_in_a_cluster_and_not
 /// A CE mark from the carrier's network is copied to the inner packet. A packet that is not ECN-capable is
 /// dropped instead.
 #[test]
-fn congestion_that_is_marked_outside_is_told_inside() {
-    let (mut worker, lac, core) = lns();
+fn outer_ecn_mark_is_propagated_to_the_inner_packet() {
+    let (mut worker, lac, core) = worker_with_two_tunnels();
     let to = worker.shard.sockets[0].address;
     let send = |ecn_inside: u8, tos: i32| {
-        let mut datagram = data(4, 4, 1);
+        let mut datagram = data_message(4, 4, 1);
         datagram[11] = ecn_inside;
         datagram[20..22].fill(0);
         let sum = holdfast_dataplane::checksum::of(&datagram[10..30]);
@@ -384,8 +388,8 @@ fn congestion_that_is_marked_outside_is_told_inside() {
 }
 
 #[test]
-fn a_datagram_that_is_too_long_is_counted_though_its_message_is_not() {
-    let (mut worker, lac, _core) = lns();
+fn oversized_datagram_is_counted_as_truncated() {
+    let (mut worker, lac, _core) = worker_with_two_tunnels();
     let long = vec![0; MAX_DATAGRAM + 1];
     lac.send_to(&long, worker.shard.sockets[0].address)
         .expect("loopback takes it");

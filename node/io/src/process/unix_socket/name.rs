@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use socket2::Socket;
 
-use super::{address, is_ours, open, peer};
+use super::{address, is_trusted_user, open, peer};
 
 /// The Unix sockets of this thread's network namespace, one per line; see proc_net(5).
 const SOCKET_LIST: &str = "/proc/thread-self/net/unix";
@@ -51,7 +51,7 @@ pub fn listen(name: &str) -> io::Result<Socket> {
     socket.listen(BACKLOG)?;
     socket.set_nonblocking(true)?;
     // Listening comes first, so that of two processes that start together at least one sees the other.
-    match search(candidates(name).filter(|other| *other != own), is_ours).found {
+    match search(candidates(name).filter(|other| *other != own), is_trusted_user).found {
         Some(_) => Err(io::ErrorKind::AddrInUse.into()),
         None => Ok(socket),
     }
@@ -65,7 +65,7 @@ pub fn find(name: &str, accepts: impl Fn(u32) -> bool) -> Search {
 /// Like [`find`], but tries only the plain name and never waits.
 pub fn find_at_once(name: &str) -> Option<Socket> {
     let (socket, user) = connect(name, None).ok()?;
-    is_ours(user).then_some(socket)
+    is_trusted_user(user).then_some(socket)
 }
 
 fn search(names: impl Iterator<Item = String>, accepts: impl Fn(u32) -> bool) -> Search {
@@ -160,11 +160,11 @@ mod tests {
     }
 
     fn is_found(name: &str, listener: &Socket) -> bool {
-        find(name, is_ours).found.is_some() && listener.accept().is_ok()
+        find(name, is_trusted_user).found.is_some() && listener.accept().is_ok()
     }
 
     #[test]
-    fn a_free_name_is_used_as_earlier_releases_expect_it() {
+    fn free_name_is_bound_without_a_suffix_for_earlier_releases() {
         let name = unique();
         let listener = listen(&name).unwrap();
         open().unwrap().connect(&address(&name).unwrap()).unwrap();
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listener_whose_name_is_taken_is_found_even_after_the_name_is_released() {
+    fn listener_with_a_suffix_is_found_even_after_the_name_is_freed() {
         let name = unique();
         let not_utf8 = open().unwrap();
         let path = [b"\0", name.as_bytes(), b"/\xff\n"].concat();
@@ -198,7 +198,7 @@ mod tests {
             connect(&name, None).unwrap_err().kind(),
             io::ErrorKind::WouldBlock
         );
-        assert!(find(&name, is_ours).found.is_none());
+        assert!(find(&name, is_trusted_user).found.is_none());
         assert!(is_found(&name, &listen(&name).unwrap()));
     }
 

@@ -5,12 +5,12 @@ use std::time::{Duration, Instant};
 
 use aya::Ebpf;
 
-use super::slow_path_parity::turned;
+use super::slow_path_parity::swap_addresses;
 use super::*;
 use crate::samples::entries::session;
 use crate::samples::packets::udp;
 use crate::xdp::ports::index_of;
-use crate::xdp::program::try_out;
+use crate::xdp::program::run_on_packet;
 
 /// Test duration. A race needs a packet to be delayed between two instructions, which happens only a few
 /// times in millions.
@@ -29,7 +29,7 @@ fn subscribers() -> [SessionEntry; 3] {
 fn the_lookup_maps_of_an_earlier_process_are_emptied() {
     let mut sessions = subscribers();
     sessions[0].routes = vec!["2001:db8:7::/56".parse().expect("a network")];
-    let bed = Bed::new(&[tunnel(4)], &sessions);
+    let bed = XdpFixture::new(&[tunnel(4)], &sessions);
     let deleted = || {
         let maps = bed.kernel.maps.lookups.iter();
         maps.map(|map| crate::xdp::map_cleanup::empty(map).expect("a map"))
@@ -42,9 +42,9 @@ fn the_lookup_maps_of_an_earlier_process_are_emptied() {
 
 /// Sends packets from the core to the first session while `change` runs repeatedly. Every packet that leaves must be in
 /// that session, and be counted for it.
-fn under_load(mut change: impl FnMut(&mut Bed, &[SessionEntry])) {
+fn under_load(mut change: impl FnMut(&mut XdpFixture, &[SessionEntry])) {
     let sessions = subscribers();
-    let mut bed = Bed::new(&[tunnel(4)], &sessions);
+    let mut bed = XdpFixture::new(&[tunnel(4)], &sessions);
     let mut program = bed.kernel.program.take().expect("it is loaded");
     let (delivered, astray) = thread::scope(|scope| {
         let load = scope.spawn(|| send(&mut program, &sessions[0]));
@@ -65,10 +65,10 @@ fn under_load(mut change: impl FnMut(&mut Bed, &[SessionEntry])) {
 /// to another.
 fn send(program: &mut Ebpf, to: &SessionEntry) -> (u64, u64) {
     let core = index_of("core").expect("it is there");
-    let frame = ethernet(&turned(&udp(false, 4000, 7, 50)));
+    let frame = ethernet(&swap_addresses(&udp(false, 4000, 7, 50)));
     let (begun, mut delivered, mut astray) = (Instant::now(), 0, 0);
     while begun.elapsed() < TIME {
-        match try_out(program, core, &frame) {
+        match run_on_packet(program, core, &frame) {
             (REDIRECT, out) if out[SESSION_AT..][..2] == (0x7000 | to.session.get()).to_be_bytes() => {
                 delivered += 1
             }
@@ -81,17 +81,17 @@ fn send(program: &mut Ebpf, to: &SessionEntry) -> (u64, u64) {
 
 /// The kernel reuses the memory of a hash map entry immediately, even while an XDP program is reading it.
 #[test]
-fn names_that_are_written_anew_lead_to_nobody_else() {
+fn rewriting_map_keys_never_misdirects_a_packet() {
     under_load(|bed, sessions| {
         for (pair, session) in (0..).zip(&sessions[..2]) {
-            let name = Change::Address(session.address.expect("he has one"), Some(pair * 2 + 1));
+            let name = MapUpdate::Address(session.address.expect("he has one"), Some(pair * 2 + 1));
             bed.kernel.carry_out(&name).expect("a map");
         }
     });
 }
 
 #[test]
-fn who_changes_his_slots_and_his_path_keeps_his_packets_and_his_count() {
+fn session_updates_under_load_keep_delivery_and_counters_exact() {
     under_load(|bed, sessions| {
         for (mtu, sequencing) in [(1300, false), (1400, true), (1400, false)] {
             for session in &sessions[..2] {
@@ -102,6 +102,6 @@ fn who_changes_his_slots_and_his_path_keeps_his_packets_and_his_count() {
                 }));
             }
         }
-        bed.take_back();
+        bed.reclaim_slots();
     });
 }

@@ -7,7 +7,7 @@ use nix::sys::socket::{MsgFlags, recv};
 
 use super::end_to_end::raw_socket;
 use super::limits::message;
-use super::nic_detection::{dial_in, shell, wait_for};
+use super::nic_detection::{add_session, shell, wait_for};
 use super::*;
 use crate::samples::packets::udp;
 use crate::xdp::FastPath;
@@ -42,7 +42,7 @@ fn has_arrived(socket: &impl AsRawFd, payload: &[u8]) -> bool {
 fn vlans_on_a_bond_use_all_members_or_name_the_hash_policy() {
     build_network();
     shell(BOND);
-    ["far1", "far2"].into_iter().for_each(take_redirected);
+    ["far1", "far2"].into_iter().for_each(enable_gro);
     let interfaces = ["access", "bond0"].map(str::to_owned);
     let listen = [tunnel(4).local.expect("an address")];
     let config = config(&interfaces, &listen);
@@ -50,10 +50,10 @@ fn vlans_on_a_bond_use_all_members_or_name_the_hash_policy() {
         config,
         Arc::new(u64::MAX.into()),
         Arc::default(),
-        Succession::default(),
+        RestartHandover::default(),
     );
     let fast = fast.expect("the kernel takes it");
-    dial_in(&fast);
+    add_session(&fast);
 
     let said = wait_for(&fast, "refused", |standing| standing.why.is_some());
     let (_, remedy) = said.split_once("run: ").unwrap_or_else(|| panic!("{said}"));

@@ -53,7 +53,7 @@ fn count_arrivals(socket: &OwnedFd, ending: &[u8]) -> u64 {
 }
 
 #[test]
-fn what_the_kernel_forwards_arrives_is_counted_and_ends_with_the_session() {
+fn packets_are_forwarded_and_counted_until_the_session_ends() {
     const PACKETS: u64 = 150;
     build_network();
     let (lac, isp) = (raw_socket("lac"), raw_socket("isp"));
@@ -61,7 +61,7 @@ fn what_the_kernel_forwards_arrives_is_counted_and_ends_with_the_session() {
     let interfaces = interfaces();
     let (config, forward_until) = (config(&interfaces, &listen), Arc::new(AtomicU64::new(u64::MAX)));
     let fast =
-        FastPath::start(config, forward_until, Arc::default(), Succession::default()).expect("it works");
+        FastPath::start(config, forward_until, Arc::default(), RestartHandover::default()).expect("it works");
     let entry = session(4, 11, [10, 0, 0, 1]);
     let carrier = tunnel(4);
     fast.update(TableUpdate::Tunnel(carrier.clone()));

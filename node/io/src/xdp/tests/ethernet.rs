@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use holdfast_dataplane::checksum;
-use holdfast_dataplane::ethernet::{Attachment, Circuit, CircuitEntry, StaticKey, Stations, Vlan};
+use holdfast_dataplane::ethernet::{Attachment, Circuit, CircuitEntry, MacTable, StaticKey, Vlan};
 use holdfast_protocol::SessionIds;
 use holdfast_protocol::v3::{Format, Transport};
 
@@ -29,7 +29,7 @@ fn add_trunk() -> [String; 3] {
     shell(
         "ip link add trunk address 02:00:00:00:00:09 type veth peer name lan; ip link set trunk up; ip link set lan up",
     );
-    take_redirected("lan");
+    enable_gro("lan");
     ["access", "core", "trunk"].map(str::to_owned)
 }
 
@@ -39,11 +39,11 @@ fn usable(is_whole: bool) -> Vec<UsableTrunk> {
 }
 
 /// Builds a fixture with a trunk. The returned trunk maps must live as long as the fixture.
-fn bed(is_whole: bool) -> (Bed, TrunkPorts) {
+fn trunk_fixture(is_whole: bool) -> (XdpFixture, TrunkPorts) {
     build_network();
     let interfaces = add_trunk();
     shell(SHOW_TAGS);
-    let mut bed = Bed::on(&interfaces);
+    let mut bed = XdpFixture::on(&interfaces);
     let mut trunks = TrunkPorts::take(&mut bed.kernel, &interfaces).expect("maps");
     let links = Netlink::open()
         .and_then(|mut netlink| netlink.links())
@@ -65,12 +65,12 @@ fn circuit(vlan: u16, carries_tag: bool, fixed: Option<StaticKey>) -> CircuitEnt
         link_control: false,
         fixed,
         previous_cookie: None,
-        stations: Arc::new(Stations::new(8)),
+        stations: Arc::new(MacTable::new(8)),
     }
 }
 
 fn attach(
-    bed: &mut Bed,
+    bed: &mut XdpFixture,
     entry: &mut TunnelEntry,
     (transport, format): (Transport, Format),
     circuit: impl FnOnce(&TunnelEntry) -> CircuitEntry,
@@ -96,7 +96,7 @@ fn frames_leave_as_on_the_slow_path() {
     const OURS: [u8; 4] = [0x81, 0, 0xa0, 7];
     const THEIRS: [u8; 4] = [0x81, 0, 0x63, 0xe7];
     for (vlan, carries_tag) in [(0, false), (7, false), (7, true)] {
-        let (mut bed, _trunks) = bed(vlan == 0);
+        let (mut bed, _trunks) = trunk_fixture(vlan == 0);
         let ways = [false, true].map(|is_ipv6| [(is_ipv6, Transport::Udp), (is_ipv6, Transport::Ip)]);
         for (is_ipv6, transport) in ways.concat() {
             for (format, payload) in [
@@ -137,7 +137,7 @@ fn frames_leave_as_on_the_slow_path() {
 
 #[test]
 fn v_48_static_pseudowires_are_found_by_their_peer() {
-    let (mut bed, _trunks) = bed(false);
+    let (mut bed, _trunks) = trunk_fixture(false);
     let format = format(8, 0xc0, false);
     for (is_ipv6, transport, is_keyed) in [
         (false, Transport::Udp, false),
@@ -153,7 +153,7 @@ fn v_48_static_pseudowires_are_found_by_their_peer() {
         attach(&mut bed, &mut entry, (transport, format), |entry| {
             circuit(7, false, Some(key(entry)))
         });
-        let verdict = |bed: &mut Bed, id, format: Format| {
+        let verdict = |bed: &mut XdpFixture, id, format: Format| {
             let message = format.message(transport, id, None, &frame(&[], 46));
             bed.kernel.try_out("access", &from_peer(&entry, &message)).0
         };
@@ -172,7 +172,7 @@ fn v_48_static_pseudowires_are_found_by_their_peer() {
 #[test]
 fn other_frames_take_the_slow_path_unchanged() {
     const TAG: [u8; 4] = [0x81, 0, 0, 7];
-    let ((mut bed, mut trunks), mut entry) = (bed(false), tunnel(4));
+    let ((mut bed, mut trunks), mut entry) = (trunk_fixture(false), tunnel(4));
     attach(&mut bed, &mut entry, (Transport::Udp, Format::default()), |_| {
         circuit(7, true, None)
     });
@@ -211,8 +211,8 @@ fn other_frames_take_the_slow_path_unchanged() {
 }
 
 #[test]
-fn an_unfinished_checksum_is_finished() {
-    let ((mut bed, _trunks), mut entry) = (bed(true), tunnel(4));
+fn partial_checksum_from_the_trunk_is_completed() {
+    let ((mut bed, _trunks), mut entry) = (trunk_fixture(true), tunnel(4));
     attach(&mut bed, &mut entry, (Transport::Udp, Format::default()), |_| {
         circuit(0, false, None)
     });
@@ -230,12 +230,12 @@ fn an_unfinished_checksum_is_finished() {
 }
 
 #[test]
-fn a_trunk_is_used_only_if_it_is_listed_on_a_single_node_and_shows_tags() {
+fn trunk_needs_a_standalone_node_and_vlan_offload_disabled() {
     let _far = nic_detection::build(&["lac", "isp"]);
     let (interfaces, listen) = (add_trunk(), [tunnel(4).local.expect("an address")]);
-    let expected = Expected {
+    let expected = ConfiguredAddresses {
         trunks: vec!["trunk".to_owned()],
-        ..Expected::default()
+        ..ConfiguredAddresses::default()
     };
     let start = |is_standalone| {
         let config = FastPathConfig {
@@ -247,7 +247,7 @@ fn a_trunk_is_used_only_if_it_is_listed_on_a_single_node_and_shows_tags() {
             config,
             Arc::new(u64::MAX.into()),
             Arc::default(),
-            Succession::default(),
+            RestartHandover::default(),
         )
         .expect("it starts")
     };
@@ -280,7 +280,7 @@ fn a_trunk_is_used_only_if_it_is_listed_on_a_single_node_and_shows_tags() {
 }
 
 #[test]
-fn the_guard_of_a_whole_port_is_no_obstacle() {
+fn own_port_guard_rules_do_not_disable_the_fast_path() {
     build_network();
     guard_ports("tun0", &["isp"]).expect("nftables");
     assert_eq!(crate::xdp::bypass_checks::find("tun0").expect("netlink"), None);

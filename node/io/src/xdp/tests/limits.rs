@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_dataplane::DropReason;
-use holdfast_dataplane::filter::{Answer, Direction, FilterSet, Flow, Rule};
-use holdfast_dataplane::ip::View;
+use holdfast_dataplane::filter::{DenyReply, Direction, FilterSet, Flow, Rule};
+use holdfast_dataplane::ip::IpHeaderView;
 use holdfast_dataplane::rate::Limits;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestError, TestRunner};
@@ -15,7 +15,7 @@ use crate::clock;
 use crate::samples::entries::session;
 use crate::samples::filters::filter;
 use crate::samples::packets::udp;
-use crate::samples::random::{packets, step};
+use crate::samples::random::{any_packet_spec, packets};
 
 /// Wraps a packet in an L2TP data message of session 11 in tunnel 4.
 pub(super) fn message(packet: &[u8]) -> Vec<u8> {
@@ -61,19 +61,19 @@ fn rule() -> impl Strategy<Value = String> {
 }
 
 #[test]
-fn filters_let_pass_what_they_let_pass_on_the_slow_path() {
+fn filters_give_the_same_verdicts_as_on_the_slow_path() {
     let mut owner = session(4, 11, [10, 0, 0, 1]);
     (owner.filters, owner.ipv6) = (7, true);
     owner.routes = vec!["2020:2020::/32".parse().expect("a prefix")];
-    let bed = std::cell::RefCell::new(Bed::new(&[tunnel(4)], &[owner]));
+    let bed = std::cell::RefCell::new(XdpFixture::new(&[tunnel(4)], &[owner]));
     let counts = std::cell::Cell::new([0; 2]);
     let rules = || prop::collection::vec(rule(), 0..5);
-    let cases = (rules(), rules(), prop::collection::vec(step(), 1..12));
+    let cases = (rules(), rules(), prop::collection::vec(any_packet_spec(), 1..12));
     let outcome = TestRunner::new(Config::with_cases(300)).run(&cases, |(first, second, steps)| {
         let mut bed = bed.borrow_mut();
         let filters = [&first, &second].map(|rules| {
             let rules: Vec<_> = rules.iter().map(String::as_str).collect();
-            filter(&rules, Answer::Silence)
+            filter(&rules, DenyReply::Silence)
         });
         let set = Arc::new(FilterSet::Filters(filters.to_vec()));
         bed.apply(TableUpdate::Filters(7, set.clone()));
@@ -86,7 +86,7 @@ fn filters_let_pass_what_they_let_pass_on_the_slow_path() {
             if verdict != REDIRECT && !is_denied {
                 continue;
             }
-            let view = View::parse(&packet).expect("the program has judged it before");
+            let view = IpHeaderView::parse(&packet).expect("the program has judged it before");
             let passes = set.judge(Direction::In, &view, &packet, 1).is_ok();
             let is_fragment = view.later_fragment || Flow::of(&view, &packet).is_none();
             prop_assert!(is_denied != passes || is_fragment && is_denied, "{:?}", view);
@@ -105,7 +105,7 @@ fn filters_let_pass_what_they_let_pass_on_the_slow_path() {
 }
 
 #[test]
-fn rates_are_held_by_both_paths_together() {
+fn fast_and_slow_path_share_one_rate_limit() {
     /// Bytes per second. The rate is so low that the test's run time does not matter.
     const RATE: u64 = 10;
     let packet = udp(false, 4000, 7, 72);
@@ -113,7 +113,7 @@ fn rates_are_held_by_both_paths_together() {
     let mut owner = session(4, 11, [10, 0, 0, 1]);
     owner.limits = Limits::new((RATE * 8, 1_000), (RATE * 8, 1_000));
     let shared = owner.shared.clone();
-    let mut bed = Bed::new(&[tunnel(4)], &[owner]);
+    let mut bed = XdpFixture::new(&[tunnel(4)], &[owner]);
     let mut verdicts = |interface, frame: &[u8]| -> Vec<u32> {
         (0..20).map(|_| bed.kernel.try_out(interface, frame).0).collect()
     };
@@ -148,11 +148,11 @@ fn rates_are_held_by_both_paths_together() {
 
 #[test]
 fn both_paths_charge_the_same_for_the_overhead_of_a_line() {
-    use holdfast_dataplane::rate::{Bucket, Limit, Line, Medium};
+    use holdfast_dataplane::rate::{AccessLine, Bucket, Limit, Medium};
 
     let packet = udp(false, 4000, 7, 29);
     let frame = from_lac(&tunnel(4), 0, &message(&packet));
-    let mut bed = Bed::new(&[tunnel(4)], &[]);
+    let mut bed = XdpFixture::new(&[tunnel(4)], &[]);
     // The rates are so low that the test's run time does not matter.
     for (medium, fixed, expected) in [
         (Medium::Ethernet, 0, 21),
@@ -160,7 +160,7 @@ fn both_paths_charge_the_same_for_the_overhead_of_a_line() {
         (Medium::Atm, 48, 28),
         (Medium::Ptm, 32, 36),
     ] {
-        let line = Line {
+        let line = AccessLine {
             rate: 130,
             medium,
             overhead: 40,
@@ -187,7 +187,7 @@ fn both_paths_charge_the_same_for_the_overhead_of_a_line() {
 }
 
 #[test]
-fn an_aggregate_counts_what_is_forwarded_and_holds_a_session_to_its_lowest_share() {
+fn aggregate_counts_bytes_and_limits_a_session_to_its_share() {
     use holdfast_dataplane::rate::{Direction, Membership};
 
     let frame = from_lac(&tunnel(4), 0, &message(&udp(false, 4000, 7, 72)));
@@ -198,7 +198,7 @@ fn an_aggregate_counts_what_is_forwarded_and_holds_a_session_to_its_lowest_share
         weight: 2,
     };
     owner.limits = Limits::new((8_000, 100_000), (0, 0)).within(membership, false);
-    let mut bed = Bed::new(&[tunnel(4)], &[owner]);
+    let mut bed = XdpFixture::new(&[tunnel(4)], &[owner]);
     let aggregates = bed.kernel.aggregates;
     aggregates.set(1, Direction::Up, 400, 0);
     aggregates.set(1, Direction::Down, 1, 0);
@@ -211,16 +211,16 @@ fn an_aggregate_counts_what_is_forwarded_and_holds_a_session_to_its_lowest_share
 }
 
 #[test]
-fn only_a_protected_destination_leaves_the_fast_path_and_not_its_neighbours() {
+fn protected_address_takes_the_slow_path_but_adjacent_ones_do_not() {
     use holdfast_dataplane::Protected;
 
     let mut owner = session(4, 11, [10, 0, 0, 1]);
     owner.ipv6 = true;
     owner.routes = vec!["2020:2020::/32".parse().expect("a prefix")];
-    let mut bed = Bed::new(&[tunnel(4)], &[owner]);
+    let mut bed = XdpFixture::new(&[tunnel(4)], &[owner]);
     for is_v6 in [false, true] {
         let packet = udp(is_v6, 4000, 7, 72);
-        let to = View::parse(&packet).expect("a packet").destination;
+        let to = IpHeaderView::parse(&packet).expect("a packet").destination;
         let around = |address, unused: u8| {
             ipnet::IpNet::new(address, if is_v6 { 128_u8 } else { 32 } - unused).expect("a prefix")
         };

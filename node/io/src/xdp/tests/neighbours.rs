@@ -3,8 +3,10 @@
 use std::time::{Duration, Instant};
 
 use super::end_to_end::raw_socket;
-use super::nic_detection::{PATIENCE, begin, dial_in, is_whole, send_up, shell, wait_for};
-use super::slow_path_parity::turned;
+use super::nic_detection::{
+    WAIT_TIMEOUT, add_session, build_and_start, is_fully_active, send_up, shell, wait_for,
+};
+use super::slow_path_parity::swap_addresses;
 use super::*;
 use crate::samples::packets::udp;
 use crate::xdp::FastPath;
@@ -15,9 +17,9 @@ fn without_a_daemon_the_last_known_mac_addresses_are_used() {
     shell("ip route replace 192.0.2.1/32 via inet6 2001:db8:1::1 dev access");
     let (lac, isp) = (raw_socket("lac"), raw_socket("isp"));
     let (interfaces, listen) = (interfaces(), [tunnel(4).local.expect("an address")]);
-    let succession = Succession {
+    let succession = RestartHandover {
         linger: Duration::from_secs(600),
-        ..Succession::default()
+        ..RestartHandover::default()
     };
     let fast = FastPath::start(
         config(&interfaces, &listen),
@@ -26,14 +28,14 @@ fn without_a_daemon_the_last_known_mac_addresses_are_used() {
         succession,
     );
     let fast = fast.expect("the kernel takes it");
-    dial_in(&fast);
+    add_session(&fast);
     let _hooks = fast.hooks();
     drop(fast);
     shell("ip neigh flush dev core nud all; ip -6 neigh flush dev access nud all");
 
     let up = send_up(&lac, &isp, OWN).expect("it was forwarded");
     assert_eq!(up[..12], [ROUTER, OWN].concat());
-    let packet = turned(&udp(false, 4000, 7, 100));
+    let packet = swap_addresses(&udp(false, 4000, 7, 100));
     nix::unistd::write(&isp, &ethernet(&packet)).expect("the interface takes it");
     let mut frame = [0; 2048];
     loop {
@@ -48,13 +50,13 @@ fn without_a_daemon_the_last_known_mac_addresses_are_used() {
 #[test]
 fn a_running_daemon_resolves_a_flushed_next_hop_again() {
     const NEW: [u8; 6] = [2, 0, 0, 0, 0, 7];
-    let (far, fast) = begin(&["lac", "isp"]);
-    dial_in(&fast);
-    wait_for(&fast, "on", is_whole);
+    let (far, fast) = build_and_start(&["lac", "isp"]);
+    add_session(&fast);
+    wait_for(&fast, "on", is_fully_active);
     let (lac, isp) = far.run(|| (raw_socket("lac"), raw_socket("isp")));
     far.run(|| shell("ip link set isp address 02:00:00:00:00:07"));
     shell("ip neigh flush dev core");
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + WAIT_TIMEOUT;
     while send_up(&lac, &isp, OWN).is_none_or(|frame| frame[..6] != NEW) {
         assert!(Instant::now() < until, "{:?}", fast.counted());
         std::thread::sleep(Duration::from_millis(20));

@@ -13,20 +13,20 @@ use nix::sys::socket::MsgFlags;
 use super::end_to_end::raw_socket;
 use super::limits::message;
 use super::*;
-use crate::netlink::{Netlink, Untracked};
+use crate::netlink::{Netlink, NotrackTable};
 use crate::samples::entries::session;
 use crate::samples::packets::udp;
-use crate::xdp::nic_health::Asked;
+use crate::xdp::nic_health::ProbeResult;
 use crate::xdp::ports::Ports;
-use crate::xdp::{FastPath, Standing, arp_probe};
+use crate::xdp::{FastPath, FastPathStatus, arp_probe};
 
 /// A generous timeout, for busy machines.
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The router's second Ethernet address.
 const OTHER: [u8; 6] = [2, 0, 0, 0, 0, 7];
 
 /// Configures the LNS side with the addresses of [`super::NETWORK`]. The veth peers are in another namespace.
-const NEAR: &str = "ip link set lo up
+const LNS_SETUP: &str = "ip link set lo up
 for interface in access core; do ip link set $interface up; done
 ip addr add 198.51.100.1/32 dev access
 ip route add 192.0.2.1/32 dev access
@@ -36,7 +36,7 @@ ip route add default via 203.0.113.2 dev core
 ip neigh replace 192.0.2.1 lladdr 02:00:00:00:00:01 dev access nud stale
 ip neigh replace 203.0.113.2 lladdr 02:00:00:00:00:02 dev core nud stale
 echo 1 >/proc/sys/net/ipv4/ip_forward";
-const FAR: &str = "for interface in lac isp; do ip link set $interface up; done
+const PEER_SETUP: &str = "for interface in lac isp; do ip link set $interface up; done
 ip addr add 192.0.2.1/32 dev lac
 ip route add 198.51.100.1/32 dev lac
 ip addr add 203.0.113.2/24 dev isp";
@@ -44,12 +44,12 @@ ip addr add 203.0.113.2/24 dev isp";
 type Job = Box<dyn FnOnce() + Send>;
 
 /// A thread in another network namespace.
-pub(super) struct Far {
+pub(super) struct PeerNamespace {
     jobs: Sender<Job>,
     thread: i32,
 }
 
-impl Far {
+impl PeerNamespace {
     fn new() -> Self {
         let (jobs, work) = channel::<Job>();
         let (tell, told) = channel();
@@ -78,7 +78,7 @@ pub(super) fn shell(script: &str) {
 }
 
 /// Creates a veth pair between this namespace and the peer namespace.
-fn pair(far: &Far, near: &str, other: &str, address: &str) {
+fn add_veth_pair(far: &PeerNamespace, near: &str, other: &str, address: &str) {
     shell(&format!(
         "ip link add {near} address 02:00:00:00:00:09 numtxqueues 2 numrxqueues 2 type veth \
             peer name {other} address {address} numtxqueues 2 numrxqueues 2
@@ -89,21 +89,21 @@ fn pair(far: &Far, near: &str, other: &str, address: &str) {
 
 /// Builds the test network for this thread. `taking` lists the veth peers that accept XDP-redirected frames,
 /// as real NICs do.
-pub(super) fn build(taking: &'static [&'static str]) -> Far {
+pub(super) fn build(taking: &'static [&'static str]) -> PeerNamespace {
     unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
-    let far = Far::new();
-    pair(&far, "access", "lac", "02:00:00:00:00:01");
-    pair(&far, "core", "isp", "02:00:00:00:00:02");
+    let far = PeerNamespace::new();
+    add_veth_pair(&far, "access", "lac", "02:00:00:00:00:01");
+    add_veth_pair(&far, "core", "isp", "02:00:00:00:00:02");
     far.run(|| {
-        taking.iter().copied().for_each(take_redirected);
-        shell(FAR);
+        taking.iter().copied().for_each(enable_gro);
+        shell(PEER_SETUP);
     });
-    shell(NEAR);
+    shell(LNS_SETUP);
     far
 }
 
 /// Builds the test network and starts a fast path with automatic NIC selection.
-pub(super) fn begin(taking: &'static [&'static str]) -> (Far, FastPath) {
+pub(super) fn build_and_start(taking: &'static [&'static str]) -> (PeerNamespace, FastPath) {
     let far = build(taking);
     (far, start())
 }
@@ -115,19 +115,19 @@ fn start() -> FastPath {
         config(&[], &listen),
         forward_until,
         Arc::default(),
-        Succession::default(),
+        RestartHandover::default(),
     );
     fast.expect("the kernel takes it")
 }
 
-pub(super) fn dial_in(fast: &FastPath) {
+pub(super) fn add_session(fast: &FastPath) {
     fast.update(TableUpdate::Tunnel(tunnel(4)));
     fast.update(TableUpdate::Session(session(4, 11, [10, 0, 0, 1])));
 }
 
 /// Waits until the fast path's status satisfies `is_so`, and returns the status text.
-pub(super) fn wait_for(fast: &FastPath, what: &str, is_so: impl Fn(&Standing) -> bool) -> String {
-    let until = Instant::now() + PATIENCE;
+pub(super) fn wait_for(fast: &FastPath, what: &str, is_so: impl Fn(&FastPathStatus) -> bool) -> String {
+    let until = Instant::now() + WAIT_TIMEOUT;
     loop {
         let standing = fast.standing();
         if is_so(&standing) {
@@ -138,11 +138,11 @@ pub(super) fn wait_for(fast: &FastPath, what: &str, is_so: impl Fn(&Standing) ->
     }
 }
 
-pub(super) fn is_whole(standing: &Standing) -> bool {
+pub(super) fn is_fully_active(standing: &FastPathStatus) -> bool {
     standing.cards == ["access", "core"] && standing.why.is_none()
 }
 
-pub(super) fn is_off(standing: &Standing) -> bool {
+pub(super) fn is_off(standing: &FastPathStatus) -> bool {
     standing.cards.is_empty()
 }
 
@@ -163,13 +163,13 @@ pub(super) fn send_up(lac: &OwnedFd, isp: &OwnedFd, own: [u8; 6]) -> Option<Vec<
 }
 
 #[test]
-fn it_finds_its_cards_and_follows_one_that_is_made_anew() {
-    let (far, fast) = begin(&["lac", "isp"]);
+fn nics_are_detected_and_a_recreated_nic_is_used_again() {
+    let (far, fast) = build_and_start(&["lac", "isp"]);
     wait_for(&fast, "open towards the internet", |standing| {
         standing.cards == ["core"]
     });
-    dial_in(&fast);
-    wait_for(&fast, "on", is_whole);
+    add_session(&fast);
+    wait_for(&fast, "on", is_fully_active);
     let (lac, isp) = far.run(|| (raw_socket("lac"), raw_socket("isp")));
     let frame = send_up(&lac, &isp, OWN).expect("it was forwarded");
     assert_eq!(frame[..12], [2, 0, 0, 0, 0, 2, 2, 0, 0, 0, 0, 9]);
@@ -180,9 +180,9 @@ fn it_finds_its_cards_and_follows_one_that_is_made_anew() {
         said,
         "off: there is no route to the internet for subscribers' packets"
     );
-    pair(&far, "core", "isp", "02:00:00:00:00:02");
+    add_veth_pair(&far, "core", "isp", "02:00:00:00:00:02");
     far.run(|| {
-        take_redirected("isp");
+        enable_gro("isp");
         shell("ip addr add 203.0.113.2/24 dev isp; ip link set isp up");
     });
     shell(
@@ -190,19 +190,19 @@ fn it_finds_its_cards_and_follows_one_that_is_made_anew() {
         ip route add default via 203.0.113.2 dev core
         ip neigh replace 203.0.113.2 lladdr 02:00:00:00:00:02 dev core nud stale",
     );
-    wait_for(&fast, "on again", is_whole);
+    wait_for(&fast, "on again", is_fully_active);
     let isp = far.run(|| raw_socket("isp"));
     assert!(send_up(&lac, &isp, OWN).is_some(), "{:?}", fast.counted());
 }
 
 #[test]
-fn cards_for_jumbo_frames_take_it_and_pass_those_up() {
+fn jumbo_mtu_nics_use_xdp_and_pass_jumbo_frames_to_the_kernel() {
     let far = build(&["lac", "isp"]);
     shell("for interface in access core; do ip link set $interface mtu 9000; done");
     far.run(|| shell("for interface in lac isp; do ip link set $interface mtu 9000; done"));
     let fast = start();
-    dial_in(&fast);
-    wait_for(&fast, "on", is_whole);
+    add_session(&fast);
+    wait_for(&fast, "on", is_fully_active);
     let (lac, isp) = far.run(|| (raw_socket("lac"), raw_socket("isp")));
     let mut jumbo = from_lac(&tunnel(4), 0, &message(&udp(false, 4000, 7, 50)));
     jumbo.resize(8000, 0);
@@ -216,7 +216,7 @@ fn cards_for_jumbo_frames_take_it_and_pass_those_up() {
 fn attach_core() -> (u32, Ports) {
     let listen = [tunnel(4).local.expect("an address")];
     let interfaces = ["core".to_owned()];
-    let mut kernel = Kernel::load(config(&interfaces, &listen)).expect("the kernel takes it");
+    let mut kernel = XdpProgram::load(config(&interfaces, &listen)).expect("the kernel takes it");
     let mut ports = Ports::take(&mut kernel, Vec::new()).expect("they are there");
     let core = if_nametoindex("core").expect("it is there");
     ports.attach(core).expect("veth supports XDP");
@@ -238,7 +238,7 @@ fn replies_are_counted_only_from_the_probed_neighbour() {
     for next_hop in [other, probed] {
         nix::unistd::write(&socket, &request(next_hop).frame()).expect("the interface takes it");
     }
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + WAIT_TIMEOUT;
     while ports.answers(probed) == 0 {
         assert!(Instant::now() < until, "no reply");
         std::thread::sleep(Duration::from_millis(10));
@@ -277,47 +277,47 @@ mod debian_kernel {
             });
             test()
         });
-        assert_eq!(asked, Asked::Silent(router));
+        assert_eq!(asked, ProbeResult::Silent(router));
         shell("case $(ip neigh show 203.0.113.2) in *lladdr*) ;; *) exit 1;; esac");
-        far.run(|| take_redirected("isp"));
-        assert!((0..100).any(|_| test() == Asked::Answered));
+        far.run(|| enable_gro("isp"));
+        assert!((0..100).any(|_| test() == ProbeResult::Answered));
     }
 }
 
 /// Returns whether this kernel allows ARP probes through XDP. If not, only the driver's feature flags decide.
 fn sends_probes() -> bool {
     let (core, mut ports) = attach_core();
-    match ports.probe(core, &[0; LEAST_FRAME], 1) {
+    match ports.probe(core, &[0; MIN_FRAME_LEN], 1) {
         Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => false,
         sent => sent.map(|()| true).expect("nothing else is wrong"),
     }
 }
 
 #[test]
-fn a_card_opens_when_somebody_has_answered_there() {
+fn nic_is_used_only_while_its_next_hop_answers_probes() {
     let far = build(&["lac", "isp"]);
     far.run(|| shell("ip addr del 203.0.113.2/24 dev isp"));
     let sends_probes = sends_probes();
     let fast = start();
-    dial_in(&fast);
+    add_session(&fast);
     if !sends_probes {
-        wait_for(&fast, "on, as the kernel says that it works", is_whole);
+        wait_for(&fast, "on, as the kernel says that it works", is_fully_active);
         return;
     }
     wait_for(&fast, "half of it", |standing| standing.cards == ["access"]);
     let said = wait_for(&fast, "no answer", |standing| standing.why.is_some());
     assert!(said.contains("core: 203.0.113.2 has not answered"), "{said}");
     far.run(|| shell("ip addr add 203.0.113.2/24 dev isp"));
-    wait_for(&fast, "on", is_whole);
+    wait_for(&fast, "on", is_fully_active);
     far.run(|| shell("ip addr del 203.0.113.2/24 dev isp"));
     wait_for(&fast, "closed again", |standing| standing.cards == ["access"]);
 }
 
 /// Without GRO, a veth peer silently drops XDP-redirected frames.
 #[test]
-fn a_card_whose_other_end_swallows_frames_stays_closed() {
-    let (far, fast) = begin(&["lac"]);
-    dial_in(&fast);
+fn nic_whose_peer_drops_redirected_frames_is_not_used() {
+    let (far, fast) = build_and_start(&["lac"]);
+    add_session(&fast);
     let said = wait_for(&fast, "closed", |standing| {
         let is_closed = !standing.cards.iter().any(|card| card == "core");
         is_closed && standing.why.as_ref().is_some_and(|why| why.contains("core: "))
@@ -328,12 +328,12 @@ fn a_card_whose_other_end_swallows_frames_stays_closed() {
         "core: 203.0.113.2 has not answered",
     ];
     assert!(reasons.iter().any(|reason| said.contains(reason)), "{said}");
-    far.run(|| take_redirected("isp"));
-    wait_for(&fast, "on", is_whole);
+    far.run(|| enable_gro("isp"));
+    wait_for(&fast, "on", is_fully_active);
 }
 
 #[test]
-fn who_is_not_root_takes_iptables_for_an_obstacle_only_where_it_may_have_tables() {
+fn non_root_assumes_iptables_rules_only_if_tables_may_exist() {
     unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
     // This affects only the current thread, which keeps CAP_NET_ADMIN.
     nix::unistd::setfsgid(1701.into());
@@ -352,11 +352,11 @@ fn who_is_not_root_takes_iptables_for_an_obstacle_only_where_it_may_have_tables(
 }
 
 #[test]
-fn rules_of_a_firewall_keep_it_off() {
-    let (_far, fast) = begin(&["lac", "isp"]);
-    let rules = Untracked::make("elsewhere", &[1701]).expect("the kernel has nf_tables");
-    let own = Untracked::make("access", &[1701]).expect("the kernel has nf_tables");
-    dial_in(&fast);
+fn firewall_rules_disable_the_fast_path() {
+    let (_far, fast) = build_and_start(&["lac", "isp"]);
+    let rules = NotrackTable::make("elsewhere", &[1701]).expect("the kernel has nf_tables");
+    let own = NotrackTable::make("access", &[1701]).expect("the kernel has nf_tables");
+    add_session(&fast);
     let said = wait_for(&fast, "off", |standing| {
         standing.why.as_ref().is_some_and(|why| why.contains("nftables"))
     });
@@ -365,14 +365,14 @@ fn rules_of_a_firewall_keep_it_off() {
         "{said}"
     );
     drop(rules);
-    wait_for(&fast, "on", is_whole);
+    wait_for(&fast, "on", is_fully_active);
     drop(own);
 }
 
 #[test]
-fn shaping_below_the_root_qdisc_or_on_the_tun_keeps_it_off() {
+fn shaping_in_a_child_qdisc_or_on_the_tun_disables_the_fast_path() {
     const TBF: &str = "tbf rate 1gbit burst 100000 latency 50ms";
-    let (_far, fast) = begin(&["lac", "isp"]);
+    let (_far, fast) = build_and_start(&["lac", "isp"]);
     let wait_until_off = |interface: &str| {
         let expected = format!("a tc qdisc (tbf) shapes the traffic of {interface}");
         wait_for(&fast, &expected, |standing| {
@@ -382,17 +382,17 @@ fn shaping_below_the_root_qdisc_or_on_the_tun_keeps_it_off() {
     shell(&format!(
         "tc qdisc add dev core root handle 1: mq; tc qdisc add dev core parent 1:1 {TBF}"
     ));
-    dial_in(&fast);
+    add_session(&fast);
     wait_until_off("core");
     shell("tc qdisc del dev core parent 1:1");
-    wait_for(&fast, "on", is_whole);
+    wait_for(&fast, "on", is_fully_active);
     // `access` is also the TUN of these tests, and only the TUN's shaping comes with this advice.
     shell(&format!("tc qdisc add dev access root {TBF}"));
     assert!(wait_until_off("access").contains("[tun] fast_path"));
 }
 
 #[test]
-fn a_rule_by_user_matters_if_it_tells_the_user_from_root() {
+fn uidrange_rule_matters_only_if_it_separates_user_and_root() {
     unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
     let differs = |user| {
         Netlink::open()
@@ -404,31 +404,31 @@ fn a_rule_by_user_matters_if_it_tells_the_user_from_root() {
 }
 
 #[test]
-fn an_address_of_our_own_that_changes_is_followed() {
-    let (far, fast) = begin(&["lac", "isp"]);
-    dial_in(&fast);
-    wait_for(&fast, "on", is_whole);
+fn change_of_the_local_mac_address_is_detected() {
+    let (far, fast) = build_and_start(&["lac", "isp"]);
+    add_session(&fast);
+    wait_for(&fast, "on", is_fully_active);
     let (lac, isp) = far.run(|| (raw_socket("lac"), raw_socket("isp")));
     shell("ip link set access address 02:00:00:00:00:0a");
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + WAIT_TIMEOUT;
     while send_up(&lac, &isp, [2, 0, 0, 0, 0, 10]).is_none() {
         assert!(Instant::now() < until, "{:?}", fast.counted());
     }
 }
 
 #[test]
-fn a_neighbour_who_changes_his_address_is_found_again() {
-    let (far, fast) = begin(&["lac", "isp"]);
+fn next_hop_with_a_new_mac_address_is_resolved_again() {
+    let (far, fast) = build_and_start(&["lac", "isp"]);
     shell(
         "cd /proc/sys/net/ipv4/neigh/core
         echo 500 >base_reachable_time_ms; echo 1 >delay_first_probe_time; echo 200 >retrans_time_ms",
     );
-    dial_in(&fast);
-    wait_for(&fast, "on", is_whole);
+    add_session(&fast);
+    wait_for(&fast, "on", is_fully_active);
     let (lac, isp) = far.run(|| (raw_socket("lac"), raw_socket("isp")));
     assert!(send_up(&lac, &isp, OWN).is_some(), "{:?}", fast.counted());
     far.run(|| shell("ip link set isp address 02:00:00:00:00:07"));
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + WAIT_TIMEOUT;
     loop {
         match send_up(&lac, &isp, OWN) {
             Some(frame) if frame[..6] == OTHER => break,

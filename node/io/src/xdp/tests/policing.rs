@@ -10,19 +10,19 @@ use crate::samples::entries::session;
 use crate::samples::packets::udp;
 
 /// 40 bytes per second in each direction, with a burst of 160 packets of 1,000 bytes.
-fn policed(membership: Membership) -> (Bed, Arc<SessionShared>) {
+fn policed(membership: Membership) -> (XdpFixture, Arc<SessionShared>) {
     let (mut owner, limit) = (session(4, 11, [10, 0, 0, 1]), (320, 159_500));
     owner.limits = Limits::new(limit, limit)
         .policing([limit.1; 2])
         .within(membership, false);
     (owner.ipv6, owner.routes) = (true, vec!["2020:2020::/32".parse().expect("a prefix")]);
     let shared = owner.shared.clone();
-    (Bed::new(&[tunnel(4)], &[owner]), shared)
+    (XdpFixture::new(&[tunnel(4)], &[owner]), shared)
 }
 
 /// How many packets of a flow are forwarded, at most `count`, and the verdict on the last one.
 fn send(
-    bed: &mut Bed,
+    bed: &mut XdpFixture,
     direction: Direction,
     (is_v6, port, bytes): (bool, u16, usize),
     count: usize,
@@ -41,7 +41,7 @@ fn send(
 }
 
 #[test]
-fn bulk_flows_are_dropped_first_then_thin_flows_and_small_packets_last() {
+fn policer_drops_bulk_flows_first_and_small_packets_last() {
     let (mut bed, shared) = policed(Membership::default());
     for (direction, is_v6) in [(Direction::Down, true), (Direction::Up, false)] {
         let mut send = |port, bytes, count| send(&mut bed, direction, (is_v6, port, bytes), count);
@@ -66,7 +66,7 @@ fn bulk_flows_are_dropped_first_then_thin_flows_and_small_packets_last() {
 }
 
 #[test]
-fn a_share_of_a_full_aggregate_is_left_to_the_queues() {
+fn traffic_limited_by_an_aggregate_is_queued_not_policed() {
     let (mut bed, _) = policed(Membership {
         numbers: [1, 0, 0],
         weight: 1,

@@ -3,9 +3,9 @@
 
 use aya::programs::XdpMode;
 
-use super::nic_detection::{begin, build, dial_in, is_off, is_whole, shell, wait_for};
+use super::nic_detection::{add_session, build, build_and_start, is_fully_active, is_off, shell, wait_for};
 use super::*;
-use crate::netlink::{Link, Netlink, Untracked};
+use crate::netlink::{Link, Netlink, NotrackTable};
 use crate::xdp::program::PROGRAM;
 use crate::xdp::{FastPath, link_resets, ports};
 
@@ -21,29 +21,29 @@ fn attached() -> Vec<String> {
     with_program.map(|link| link.name).collect()
 }
 
-fn start(expected: &Expected, hooks: Vec<Hook>) -> FastPath {
+fn start(expected: &ConfiguredAddresses, hooks: Vec<XdpAttachment>) -> FastPath {
     let listen = [tunnel(4).local.expect("an address")];
     let config = FastPathConfig {
         expected,
         simulates_resets: true,
         ..config(&[], &listen)
     };
-    let succession = Succession {
+    let succession = RestartHandover {
         hooks,
-        ..Succession::default()
+        ..RestartHandover::default()
     };
     FastPath::start(config, Arc::new(u64::MAX.into()), Arc::default(), succession).expect("it starts")
 }
 
-fn routers() -> Expected {
-    Expected {
+fn routers() -> ConfiguredAddresses {
+    ConfiguredAddresses {
         routers: vec![[192, 0, 2, 1].into(), [203, 0, 113, 2].into()],
-        ..Expected::default()
+        ..ConfiguredAddresses::default()
     }
 }
 
 #[test]
-fn the_routers_nics_get_the_program_at_the_start_even_without_a_default_route() {
+fn router_nics_are_attached_at_start_without_a_default_route() {
     let _far = build(&["lac", "isp"]);
     shell("ip route del default");
     let fast = start(&routers(), Vec::new());
@@ -54,18 +54,18 @@ fn the_routers_nics_get_the_program_at_the_start_even_without_a_default_route() 
     assert_eq!(attached(), [""; 0]);
     let carriers = fast.attach().expect("links were reset");
     assert_eq!(carriers.reset, ["access", "core"]);
-    wait_for(&fast, "on before the first call", is_whole);
+    wait_for(&fast, "on before the first call", is_fully_active);
     assert!(fast.needs_hooks_held() && fast.attach().is_none());
     shell("ip link set core down");
     assert!(carriers.missing().iter().all(|name| name == "core"));
 }
 
 #[test]
-fn a_nic_that_comes_into_use_later_waits_for_permission() {
+fn nic_needed_later_stays_pending_until_a_reset_is_allowed() {
     let _far = build(&["lac", "isp"]);
-    let fast = start(&Expected::default(), Vec::new());
+    let fast = start(&ConfiguredAddresses::default(), Vec::new());
     fast.attach();
-    dial_in(&fast);
+    add_session(&fast);
     fast.explain_pending("it waits".to_owned());
     let said = wait_for(&fast, "pending", |standing| {
         standing.pending == ["access"] && !is_off(standing)
@@ -76,16 +76,16 @@ fn a_nic_that_comes_into_use_later_waits_for_permission() {
     );
     assert_eq!(attached(), ["core"]);
     fast.attach();
-    wait_for(&fast, "on", is_whole);
+    wait_for(&fast, "on", is_fully_active);
 }
 
 #[test]
-fn an_obstacle_closes_the_exits_and_the_hooks_survive_it_and_a_restart() {
+fn program_stays_attached_across_firewall_rules_and_a_restart() {
     let _far = build(&["lac", "isp"]);
     let fast = start(&routers(), Vec::new());
     fast.attach();
-    wait_for(&fast, "on", is_whole);
-    let rules = Untracked::make("elsewhere", &[1701]).expect("the kernel has nf_tables");
+    wait_for(&fast, "on", is_fully_active);
+    let rules = NotrackTable::make("elsewhere", &[1701]).expect("the kernel has nf_tables");
     fast.wake();
     wait_for(&fast, "off", is_off);
     let hooks = fast.hooks();
@@ -93,36 +93,37 @@ fn an_obstacle_closes_the_exits_and_the_hooks_survive_it_and_a_restart() {
     drop(fast);
 
     // The next process does not even expect these NICs.
-    let next = start(&Expected::default(), hooks);
+    let next = start(&ConfiguredAddresses::default(), hooks);
     assert!(!next.may_reset_at_start() && next.needs_hooks_held());
     wait_for(&next, "off", |standing| standing.why.is_some());
     drop(rules);
-    dial_in(&next);
-    wait_for(&next, "on", is_whole);
+    add_session(&next);
+    wait_for(&next, "on", is_fully_active);
     assert!(next.attach().is_none());
 }
 
 #[test]
-fn with_an_obstacle_at_the_start_nothing_is_attached() {
+fn nothing_is_attached_if_firewall_rules_exist_at_start() {
     let _far = build(&["lac", "isp"]);
-    let _rules = Untracked::make("elsewhere", &[1701]).expect("the kernel has nf_tables");
+    let _rules = NotrackTable::make("elsewhere", &[1701]).expect("the kernel has nf_tables");
     let fast = start(&routers(), Vec::new());
     assert!(!fast.may_reset_at_start() && fast.attach().is_none());
     assert_eq!(attached(), [""; 0]);
 }
 
-/// The kernel refuses a program on an interface whose bridge has one, and the interface's own settings do not show that.
+/// The kernel refuses a program on an interface whose bridge has one, and the interface's own settings do not
+/// show that.
 #[test]
 fn a_refused_attach_is_retried_on_request() {
     let _far = build(&["lac", "isp"]);
     shell("ip link add upper type bridge; ip link set core master upper");
-    let mut other = Kernel::load(config(&[], &[])).expect("the kernel takes it");
-    let program = ports::xdp(other.program.as_mut().expect("it has its program"), PROGRAM);
+    let mut other = XdpProgram::load(config(&[], &[])).expect("the kernel takes it");
+    let program = ports::xdp_program(other.program.as_mut().expect("it has its program"), PROGRAM);
     program
         .attach("upper", XdpMode::Skb)
         .expect("every interface supports generic XDP");
     let fast = start(&routers(), Vec::new());
-    dial_in(&fast);
+    add_session(&fast);
     fast.attach();
     let said = fast.standing().to_string();
     assert!(
@@ -139,12 +140,12 @@ fn a_refused_attach_is_retried_on_request() {
     fast.retry(routers());
     assert!(fast.standing().pending.contains(&"core".to_owned()));
     fast.attach();
-    wait_for(&fast, "on", is_whole);
+    wait_for(&fast, "on", is_fully_active);
 }
 
 #[test]
-fn veth_needs_no_permission() {
-    let (_far, fast) = begin(&["lac", "isp"]);
+fn veth_is_attached_immediately_because_it_needs_no_reset() {
+    let (_far, fast) = build_and_start(&["lac", "isp"]);
     let links = links();
     let resets = |name| {
         link_resets::on_attach(
@@ -157,7 +158,7 @@ fn veth_needs_no_permission() {
         [false, true],
         "an unknown driver is assumed to reset"
     );
-    dial_in(&fast);
-    wait_for(&fast, "on", is_whole);
+    add_session(&fast);
+    wait_for(&fast, "on", is_fully_active);
     assert!(!fast.may_reset_at_start() && !fast.needs_hooks_held());
 }

@@ -12,11 +12,11 @@ use crate::samples::entries::session;
 use crate::xdp::{RING_PACKETS, Ring};
 
 /// A session that has used up its rate for hours, and a ring.
-fn at_limit(mtu: u16) -> (Bed, Ring) {
+fn at_limit(mtu: u16) -> (XdpFixture, Ring) {
     let mut owner = session(4, 11, [10, 0, 0, 1]);
     (owner.limits, owner.ipv6, owner.mtu) = (Limits::new((0, 0), (40, 100)), true, mtu);
     owner.routes = vec!["2020:2020::/32".parse().expect("a prefix")];
-    let mut bed = Bed::new(&[tunnel(4)], &[owner]);
+    let mut bed = XdpFixture::new(&[tunnel(4)], &[owner]);
     let first = bed.kernel.try_out("core", &ethernet(&reply(false, 1, 1_400)));
     assert_eq!(first.0, REDIRECT);
     let rings = bed.kernel.rings.take().expect("the maps").open(1);
@@ -30,7 +30,7 @@ fn read(ring: &mut Ring, now: Duration) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn a_packet_above_the_rate_reaches_the_ring_as_a_router_would_pass_it_on() {
+fn packet_above_the_rate_reaches_the_ring_with_decremented_ttl() {
     let (mut bed, mut ring) = at_limit(1_492);
     let frame = ethernet(&reply(false, 1, 1_400));
     assert_eq!(
@@ -43,7 +43,7 @@ fn a_packet_above_the_rate_reaches_the_ring_as_a_router_would_pass_it_on() {
     for (is_v6, bytes) in [(false, 28), (false, 1_400), (true, 1_280)] {
         let mut packet = reply(is_v6, 1, bytes);
         let mut padded = ethernet(&packet);
-        padded.resize(padded.len().max(LEAST_FRAME), 0);
+        padded.resize(padded.len().max(MIN_FRAME_LEN), 0);
         assert_eq!(bed.kernel.try_out("core", &padded).0, DROP);
         packet[if is_v6 { 7 } else { 8 }] -= 1;
         if !is_v6 {

@@ -6,10 +6,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use holdfast_dataplane::Protected;
-use holdfast_dataplane::ip::View;
+use holdfast_dataplane::ip::IpHeaderView;
 
 use super::nic_detection::shell;
-use super::slow_path_parity::turned;
+use super::slow_path_parity::swap_addresses;
 use super::*;
 use crate::clock;
 use crate::samples::entries::session;
@@ -18,11 +18,11 @@ use crate::shared_memory::Mapping;
 use crate::xdp::FastPath;
 
 #[test]
-fn a_recalled_route_serves_no_larger_packet_and_not_for_long() {
-    let mut bed = Bed::new(&[tunnel(4)], &[session(4, 11, [10, 0, 0, 1])]);
+fn cached_route_respects_the_mtu_and_expires() {
+    let mut bed = XdpFixture::new(&[tunnel(4)], &[session(4, 11, [10, 0, 0, 1])]);
     shell("ip route replace 192.0.2.1/32 dev access mtu lock 600");
     let mut verdict = |octets| {
-        let frame = ethernet(&turned(&udp(false, 4000, 7, octets)));
+        let frame = ethernet(&swap_addresses(&udp(false, 4000, 7, octets)));
         bed.kernel.try_out("core", &frame).0
     };
     for _ in 0..20 {
@@ -40,21 +40,21 @@ fn a_recalled_route_serves_no_larger_packet_and_not_for_long() {
 }
 
 /// One session, in a tunnel over IPv4 or IPv6.
-fn bed_over(v6: bool) -> Bed {
+fn fixture_with_family(v6: bool) -> XdpFixture {
     let mut entry = tunnel(4);
     if v6 {
         entry.peer = "[2001:db8:1::1]:1701".parse().expect("an address");
         entry.local = Some("[2001:db8:1::9]:1701".parse().expect("an address"));
     }
-    Bed::new(&[entry], &[session(4, 11, [10, 0, 0, 1])])
+    XdpFixture::new(&[entry], &[session(4, 11, [10, 0, 0, 1])])
 }
 
 #[test]
-fn the_route_to_a_lac_is_that_of_a_local_socket() {
-    let frame = ethernet(&turned(&udp(false, 4000, 7, 100)));
+fn route_to_a_lac_is_looked_up_as_for_a_local_socket() {
+    let frame = ethernet(&swap_addresses(&udp(false, 4000, 7, 100)));
     for (v6, router) in [(false, "203.0.113.2"), (true, "2001:db8::2")] {
         for (interface, next_hop) in [("core", LAC), ("lo", ROUTER)] {
-            let mut bed = bed_over(v6);
+            let mut bed = fixture_with_family(v6);
             let ip = if v6 { "ip -6" } else { "ip -4" };
             shell(&format!(
                 "{ip} route add default via {router} dev core table 100; {ip} rule add iif {interface} lookup 100"
@@ -70,8 +70,8 @@ fn the_route_to_a_lac_is_that_of_a_local_socket() {
 }
 
 #[test]
-fn an_interface_that_does_not_forward_reaches_no_subscriber() {
-    let frame = ethernet(&turned(&udp(false, 4000, 7, 100)));
+fn packets_from_a_non_forwarding_interface_go_to_the_kernel() {
+    let frame = ethernet(&swap_addresses(&udp(false, 4000, 7, 100)));
     let blocks = [
         (false, "echo 0 >/proc/sys/net/ipv4/conf/access/forwarding"),
         (true, "echo 0 >/proc/sys/net/ipv6/conf/access/forwarding"),
@@ -83,7 +83,7 @@ fn an_interface_that_does_not_forward_reaches_no_subscriber() {
         ),
     ];
     for (v6, block) in blocks {
-        let mut bed = bed_over(v6);
+        let mut bed = fixture_with_family(v6);
         shell(block);
         let verdicts = ["access", "core"].map(|interface| bed.kernel.try_out(interface, &frame).0);
         assert_eq!(verdicts, [PASS, REDIRECT], "{block}");
@@ -91,17 +91,17 @@ fn an_interface_that_does_not_forward_reaches_no_subscriber() {
 }
 
 #[test]
-fn what_is_for_this_host_goes_to_no_subscriber_who_has_a_network_around_it() {
+fn host_address_inside_a_subscriber_prefix_goes_to_the_kernel() {
     let mut around = session(4, 11, [10, 0, 1, 1]);
     around.ipv6 = true;
     around.routes = ["10.0.0.0/8", "2020:2020::/32"]
         .map(|net| net.parse().expect("a network"))
         .into();
-    let mut bed = Bed::new(&[tunnel(4)], &[around]);
-    let packets = [false, true].map(|v6| turned(&udp(v6, 4000, 7, 100)));
+    let mut bed = XdpFixture::new(&[tunnel(4)], &[around]);
+    let packets = [false, true].map(|v6| swap_addresses(&udp(v6, 4000, 7, 100)));
     let addresses = packets
         .each_ref()
-        .map(|packet| View::parse(packet).expect("a packet").destination.into());
+        .map(|packet| IpHeaderView::parse(packet).expect("a packet").destination.into());
     for (ours, verdict) in [(&addresses[..], PASS), (&[], REDIRECT)] {
         let protected = Protected::new(ours.iter().copied(), [], Vec::new());
         bed.apply(TableUpdate::Protected(Arc::new(protected)));
@@ -116,10 +116,10 @@ fn the_lease_is_never_longer_than_the_node_may_forward() {
     build_network();
     let (interfaces, listen) = (interfaces(), [tunnel(4).local.expect("an address")]);
     let (until_ms, linger) = (Arc::new(AtomicU64::new(u64::MAX)), Duration::from_secs(60));
-    let succession = Succession {
+    let succession = RestartHandover {
         linger,
         awaits_deposit: true,
-        ..Succession::default()
+        ..RestartHandover::default()
     };
     let before = clock::since_boot();
     let fast = FastPath::start(
@@ -142,7 +142,7 @@ fn the_lease_is_never_longer_than_the_node_may_forward() {
 }
 
 #[test]
-fn a_card_stands_in_for_the_tun_unless_routes_may_tell_them_apart() {
+fn forwarding_continues_without_the_tun_unless_a_rule_uses_iif() {
     for (rule, arrivals) in [("from 10.9.0.0/16", 1), ("iif gone", 0)] {
         build_network();
         shell(&format!("ip link add gone type veth; ip rule add {rule} table 7"));
@@ -156,10 +156,10 @@ fn a_card_stands_in_for_the_tun_unless_routes_may_tell_them_apart() {
             config,
             Arc::new(u64::MAX.into()),
             Arc::default(),
-            Succession::default(),
+            RestartHandover::default(),
         );
         let fast = fast.expect("it works");
-        nic_detection::dial_in(&fast);
+        nic_detection::add_session(&fast);
         assert!(nic_detection::send_up(&lac, &isp, OWN).is_some());
         shell("ip link del gone");
         assert_eq!(
@@ -171,12 +171,12 @@ fn a_card_stands_in_for_the_tun_unless_routes_may_tell_them_apart() {
 }
 
 #[test]
-fn a_program_outlives_its_fast_path_and_gives_way_to_the_next() {
+fn old_program_forwards_until_the_next_process_replaces_it() {
     build_network();
     let (lac, isp) = (end_to_end::raw_socket("lac"), end_to_end::raw_socket("isp"));
     let (interfaces, listen) = (interfaces(), [tunnel(4).local.expect("an address")]);
-    let start = |hooks: Vec<Hook>| {
-        let succession = Succession {
+    let start = |hooks: Vec<XdpAttachment>| {
+        let succession = RestartHandover {
             linger: Duration::from_secs(600),
             is_at_work: !hooks.is_empty(),
             hooks,
@@ -188,7 +188,7 @@ fn a_program_outlives_its_fast_path_and_gives_way_to_the_next() {
             Arc::default(),
             succession,
         );
-        fast.inspect(nic_detection::dial_in).expect("it works")
+        fast.inspect(nic_detection::add_session).expect("it works")
     };
     let hooks = start(Vec::new()).hooks();
     let next = start(hooks);
@@ -200,11 +200,11 @@ fn a_program_outlives_its_fast_path_and_gives_way_to_the_next() {
 
 #[test]
 fn a_short_packet_leaves_in_a_padded_frame() {
-    let mut bed = bed_over(false);
+    let mut bed = fixture_with_family(false);
     // An IPsec NAT keepalive has 29 bytes.
     let packet = udp(false, 4500, 4500, 1);
     let frame = from_lac(&tunnel(4), 0, &limits::message(&packet));
     let (verdict, out) = bed.kernel.try_out("access", &frame);
-    assert_eq!((packet.len(), verdict, out.len()), (29, REDIRECT, LEAST_FRAME));
+    assert_eq!((packet.len(), verdict, out.len()), (29, REDIRECT, MIN_FRAME_LEN));
     assert_eq!(out[ETHERNET + 20..], [&packet[20..], &[0; 17]].concat());
 }

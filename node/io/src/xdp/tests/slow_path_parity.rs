@@ -4,9 +4,9 @@
 use std::cell::RefCell;
 
 use etherparse::{SlicedPacket, TransportSlice};
-use holdfast_dataplane::downlink::{self, Downlink, HEADROOM};
-use holdfast_dataplane::ip::{self, View};
-use holdfast_dataplane::uplink::{self, Uplink};
+use holdfast_dataplane::downlink::{self, DownlinkAction, HEADROOM};
+use holdfast_dataplane::ip::{self, IpHeaderView};
+use holdfast_dataplane::uplink::{self, UplinkAction};
 use holdfast_dataplane::{checksum, ecn};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestError, TestRunner};
@@ -15,7 +15,7 @@ use super::limits::message;
 use super::*;
 use crate::samples::entries::session;
 use crate::samples::packets::{ACK, Tcp, udp};
-use crate::samples::random::{self, step};
+use crate::samples::random::{self, any_packet_spec};
 
 const SYN: u8 = 2;
 /// A VLAN tag, which is inserted before the EtherType.
@@ -87,7 +87,7 @@ impl Datagram {
 }
 
 /// Generates TCP SYN segments, which are subject to MSS clamping.
-fn opening() -> impl Strategy<Value = Vec<u8>> {
+fn syn_segment() -> impl Strategy<Value = Vec<u8>> {
     let options: Vec<&'static [u8]> = vec![
         &[],
         &[2, 4, 5, 0xb4],
@@ -110,7 +110,7 @@ fn opening() -> impl Strategy<Value = Vec<u8>> {
 }
 
 /// Returns the packet with its source and destination addresses swapped.
-pub(super) fn turned(packet: &[u8]) -> Vec<u8> {
+pub(super) fn swap_addresses(packet: &[u8]) -> Vec<u8> {
     let mut packet = packet.to_vec();
     let (at, length) = if packet[0] >> 4 == 4 { (12, 4) } else { (8, 16) };
     let (from, to) = packet[at..at + 2 * length].split_at_mut(length);
@@ -119,7 +119,7 @@ pub(super) fn turned(packet: &[u8]) -> Vec<u8> {
 }
 
 /// Decrements the TTL or hop limit, as the kernel does when it forwards a packet.
-pub(super) fn one_hop_less(packet: &mut [u8]) {
+pub(super) fn decrement_ttl(packet: &mut [u8]) {
     if packet[0] >> 4 == 4 {
         packet[8] -= 1;
         let header = usize::from(packet[0] & 15) * 4;
@@ -129,9 +129,14 @@ pub(super) fn one_hop_less(packet: &mut [u8]) {
     }
 }
 
-impl Bed {
+impl XdpFixture {
     /// Compares both paths for an upstream packet. Returns whether the fast path forwarded it.
-    fn up(&mut self, entry: &TunnelEntry, datagram: &Datagram, packet: &[u8]) -> Result<bool, TestCaseError> {
+    fn compare_upstream(
+        &mut self,
+        entry: &TunnelEntry,
+        datagram: &Datagram,
+        packet: &[u8],
+    ) -> Result<bool, TestCaseError> {
         let mut octets = datagram.payload(packet);
         let frame = datagram.tagged(from_lac(entry, datagram.tos, &octets));
         let (verdict, out) = self.kernel.try_out("access", &frame);
@@ -141,17 +146,17 @@ impl Bed {
         }
         prop_assert_eq!(verdict, REDIRECT);
         let judged = uplink::classify(&mut self.table, &POLICY, entry.peer, &mut octets, 1);
-        let Uplink::Packet { packet, .. } = judged else {
+        let UplinkAction::Packet { packet, .. } = judged else {
             return Err(TestCaseError::fail(format!("the slow path says {judged:?}")));
         };
         let packet = &mut octets[packet];
         prop_assert!(
-            ecn::carry(packet, datagram.tos),
+            ecn::propagate(packet, datagram.tos),
             "the slow path drops what is marked"
         );
-        one_hop_less(packet);
+        decrement_ttl(packet);
         let mut padded = packet.to_vec();
-        padded.resize(packet.len().max(LEAST_FRAME - ETHERNET), 0);
+        padded.resize(packet.len().max(MIN_FRAME_LEN - ETHERNET), 0);
         prop_assert_eq!(&out[ETHERNET..], padded);
         let is_for_lac = packet[0] >> 4 == 4 && packet[16..20] == [192, 0, 2, 1];
         prop_assert_eq!(&out[..6], if is_for_lac { LAC } else { ROUTER });
@@ -159,7 +164,7 @@ impl Bed {
     }
 
     /// Compares both paths for a downstream packet. Returns whether the fast path forwarded it.
-    fn down(
+    fn compare_downstream(
         &mut self,
         entry: &TunnelEntry,
         datagram: &Datagram,
@@ -167,7 +172,7 @@ impl Bed {
     ) -> Result<bool, TestCaseError> {
         let mut frame = ethernet(packet);
         // Short frames are padded, and a wrong length in the IP header can make the padding part of the packet.
-        frame.resize(frame.len().max(LEAST_FRAME), 0);
+        frame.resize(frame.len().max(MIN_FRAME_LEN), 0);
         let mut inner = frame[ETHERNET..].to_vec();
         let frame = datagram.tagged(frame);
         let (verdict, out) = self.kernel.try_out("core", &frame);
@@ -176,17 +181,17 @@ impl Bed {
             return Ok(false);
         }
         prop_assert_eq!(verdict, REDIRECT);
-        one_hop_less(&mut inner);
+        decrement_ttl(&mut inner);
         let routed = downlink::route(&self.table, &inner);
         let (index, view) = routed.map_err(|reason| TestCaseError::fail(format!("{reason:?}")))?;
         let session = self.table.session(index);
         let mut buffer = [&[0; HEADROOM][..], &inner].concat();
-        let judged = downlink::judge(session, &POLICY, &mut buffer[HEADROOM..], view);
-        prop_assert!(matches!(judged, Downlink::Send(_)), "{:?}", judged);
+        let judged = downlink::choose_action(session, &POLICY, &mut buffer[HEADROOM..], view);
+        prop_assert!(matches!(judged, DownlinkAction::Send(_)), "{:?}", judged);
         let length = view.length;
         let written = downlink::encapsulate(&self.table, session, &POLICY, &mut buffer, HEADROOM, length);
         let start = written.expect("it needs no number").start;
-        check_outer(&out, entry, view.dscp_bits, has_right_sum(&inner, &view))?;
+        check_outer(&out, entry, view.dscp_bits, has_valid_checksum(&inner, &view))?;
         let sliced = SlicedPacket::from_ethernet(&out).expect("well formed");
         let Some(TransportSlice::Udp(udp)) = sliced.transport else {
             return Err(TestCaseError::fail("no UDP"));
@@ -197,12 +202,12 @@ impl Bed {
 }
 
 /// Returns whether the TCP or UDP checksum is valid.
-fn has_right_sum(packet: &[u8], view: &View) -> bool {
+fn has_valid_checksum(packet: &[u8], view: &IpHeaderView) -> bool {
     let segment = &packet[view.header..view.length];
     checksum::add(pseudo_header(packet, view), checksum::sum(segment)) == 0xffff
 }
 
-fn pseudo_header(packet: &[u8], view: &View) -> u32 {
+fn pseudo_header(packet: &[u8], view: &IpHeaderView) -> u32 {
     let addresses = if view.source.is_ipv4() { 12..20 } else { 8..40 };
     checksum::pseudo_header(&packet[addresses], view.protocol, view.length - view.header)
 }
@@ -217,7 +222,7 @@ fn check_outer(
     is_whole: bool,
 ) -> Result<(), TestCaseError> {
     let packet = &frame[ETHERNET..];
-    let outer = View::parse(packet).expect("well formed");
+    let outer = IpHeaderView::parse(packet).expect("well formed");
     prop_assert_eq!(outer.length, packet.len());
     let local = entry.local.expect("an address");
     prop_assert_eq!((outer.source, outer.destination), (local.ip(), entry.peer.ip()));
@@ -242,13 +247,13 @@ fn check_outer(
 fn compare(entry: &TunnelEntry, mut owner: SessionEntry) {
     owner.ipv6 = true;
     owner.routes.push("2020:2020::/32".parse().expect("a prefix"));
-    let mut bed = Bed::new(std::slice::from_ref(entry), &[owner]);
+    let mut bed = XdpFixture::new(std::slice::from_ref(entry), &[owner]);
     let mut taken = [[0_u32; 2]; 2];
     let mut runner = TestRunner::new(Config::with_cases(300));
     let bed_and_taken = RefCell::new((&mut bed, &mut taken));
     let cases = (
-        prop::collection::vec(step(), 1..12),
-        opening(),
+        prop::collection::vec(any_packet_spec(), 1..12),
+        syn_segment(),
         datagram(),
         0_u8..4,
     );
@@ -260,8 +265,8 @@ fn compare(entry: &TunnelEntry, mut owner: SessionEntry) {
                 packet[1] = tos << 5 | tos;
                 ip::set_checksum(&mut packet[..20]);
             }
-            let up = bed.up(entry, &datagram, &packet)?;
-            let down = bed.down(entry, &datagram, &turned(&packet))?;
+            let up = bed.compare_upstream(entry, &datagram, &packet)?;
+            let down = bed.compare_downstream(entry, &datagram, &swap_addresses(&packet))?;
             taken[0][usize::from(up)] += 1;
             taken[1][usize::from(down)] += 1;
         }
@@ -281,19 +286,19 @@ fn compare(entry: &TunnelEntry, mut owner: SessionEntry) {
 }
 
 #[test]
-fn both_paths_write_the_same_octets() {
+fn both_paths_produce_the_same_bytes() {
     compare(&tunnel(4), session(4, 11, [10, 0, 0, 1]));
 }
 
 #[test]
-fn so_they_do_for_a_network_behind_a_subscriber() {
+fn both_paths_agree_for_a_routed_subscriber_network() {
     let mut owner = session(4, 11, [10, 0, 1, 1]);
     owner.routes = vec!["10.0.0.0/28".parse().expect("a prefix")];
     compare(&tunnel(4), owner);
 }
 
 #[test]
-fn so_they_do_for_a_lac_with_ipv6() {
+fn both_paths_agree_for_a_tunnel_over_ipv6() {
     let mut entry = tunnel(4);
     entry.peer = "[2001:db8:1::1]:1701".parse().expect("an address");
     entry.local = Some("[2001:db8:1::9]:1701".parse().expect("an address"));
@@ -302,8 +307,8 @@ fn so_they_do_for_a_lac_with_ipv6() {
 
 /// Returns the packet with a partial checksum, as it arrives on a virtual interface whose peer offloads
 /// checksums.
-fn unfinished(packet: &[u8]) -> Vec<u8> {
-    let view = View::parse(packet).expect("well formed");
+fn with_partial_checksum(packet: &[u8]) -> Vec<u8> {
+    let view = IpHeaderView::parse(packet).expect("well formed");
     let at = view.header + if view.protocol == ip::UDP { 6 } else { 16 };
     let mut packet = packet.to_vec();
     let pseudo = pseudo_header(&packet, &view) as u16;
@@ -312,14 +317,14 @@ fn unfinished(packet: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn a_checksum_that_was_left_to_the_card_is_finished() {
+fn offloaded_partial_checksum_is_completed() {
     let mut owner = session(4, 11, [10, 0, 0, 1]);
     owner.ipv6 = true;
     owner.routes.push("2020:2020::/32".parse().expect("a prefix"));
-    let mut bed = Bed::new(&[tunnel(4)], &[owner]);
+    let mut bed = XdpFixture::new(&[tunnel(4)], &[owner]);
     let mut inside = |packet: &[u8]| {
         let mut frame = ethernet(packet);
-        frame.resize(frame.len().max(LEAST_FRAME), 0xaa);
+        frame.resize(frame.len().max(MIN_FRAME_LEN), 0xaa);
         let (verdict, out) = bed.kernel.try_out("core", &frame);
         assert_eq!(verdict, REDIRECT);
         out[out.len() - packet.len()..].to_vec()
@@ -339,19 +344,19 @@ fn a_checksum_that_was_left_to_the_card_is_finished() {
             ..segment
         };
         for packet in [udp(v6, 4000, 7, payload), segment.packet(), clamped.packet()] {
-            let whole = turned(&packet);
-            assert_eq!(inside(&unfinished(&whole)), inside(&whole));
+            let whole = swap_addresses(&packet);
+            assert_eq!(inside(&with_partial_checksum(&whole)), inside(&whole));
         }
     }
     // A checksum that is simply wrong stays wrong, so that the receiver detects it.
-    let mut broken = turned(&udp(false, 4000, 7, 100));
+    let mut broken = swap_addresses(&udp(false, 4000, 7, 100));
     broken[100] ^= 1;
     assert_eq!(inside(&broken)[20..], broken[20..]);
 }
 
 #[test]
-fn an_outer_header_with_any_bit_broken_goes_up() {
-    let mut bed = Bed::new(&[tunnel(4)], &[session(4, 11, [10, 0, 0, 1])]);
+fn any_bit_error_in_the_outer_ip_header_takes_the_slow_path() {
+    let mut bed = XdpFixture::new(&[tunnel(4)], &[session(4, 11, [10, 0, 0, 1])]);
     let whole = from_lac(&tunnel(4), 0, &message(&udp(false, 4000, 7, 72)));
     assert_eq!(bed.kernel.try_out("access", &whole).0, REDIRECT);
     for bit in 0..20 * 8 {

@@ -1,19 +1,19 @@
 //! Tests of tunnel switching on the fast path.
 
-use holdfast_dataplane::downlink::DATA_LEAD;
+use holdfast_dataplane::downlink::V2_DATA_HEADERS_LEN;
 use holdfast_dataplane::header;
 
 use super::*;
 use crate::samples::entries::{session, session_id, tunnel_id};
 
 #[test]
-fn frames_go_from_tunnel_to_tunnel_as_they_are() {
+fn switched_frames_are_relayed_unchanged() {
     let lac = tunnel(4);
     let mut next = tunnel(5);
     next.peer = "203.0.113.7:1701".parse().expect("an address");
     next.local = Some("203.0.113.1:1701".parse().expect("an address"));
     let sessions = [session(4, 11, [10, 0, 0, 1]), session(5, 12, [10, 0, 0, 2])];
-    let mut bed = Bed::new(&[lac.clone(), next.clone()], &sessions);
+    let mut bed = XdpFixture::new(&[lac.clone(), next.clone()], &sessions);
     let done = Command::new("ip")
         .args("neigh replace 203.0.113.7 lladdr 02:00:00:00:00:07 dev core nud permanent".split(' '))
         .status();
@@ -36,14 +36,20 @@ fn frames_go_from_tunnel_to_tunnel_as_they_are() {
             payload.extend(frame);
             let (verdict, out) = bed.kernel.try_out(interface, &from_lac(from, 0x49, &payload));
             assert_eq!(verdict, REDIRECT, "{:?}", bed.kernel.counted());
-            let mut expected = [&[0; DATA_LEAD][..], &frame].concat();
+            let mut expected = [&[0; V2_DATA_HEADERS_LEN][..], &frame].concat();
             let session = 0x7000 | ids[other].1.get();
-            let start = header::write_data(&mut expected, DATA_LEAD, 0x7000 | to.tunnel.get(), session, None);
+            let start = header::write_data(
+                &mut expected,
+                V2_DATA_HEADERS_LEN,
+                0x7000 | to.tunnel.get(),
+                session,
+                None,
+            );
             let mut back = to.clone();
             (back.peer, back.local) = (to.local.expect("an address"), Some(to.peer));
             // The DSCP is kept. The ECN field is not, because the next peer may not propagate marks.
             let mut expected = from_lac(&back, 0x48, &expected[start..]);
-            expected.resize(expected.len().max(LEAST_FRAME), 0);
+            expected.resize(expected.len().max(MIN_FRAME_LEN), 0);
             // Ignore the Identification, DF and the checksums, which the XDP program sets differently.
             let same = |frame: &[u8]| [&frame[14..18], &frame[22..24], &frame[26..40], &frame[42..]].concat();
             assert_eq!(same(&out), same(&expected));

@@ -1,11 +1,11 @@
 //! Tests of L2TPv3 on the fast path, in every data format and over both transports and both IP versions.
 
-use holdfast_dataplane::ip::{self, View};
+use holdfast_dataplane::ip::{self, IpHeaderView};
 use holdfast_dataplane::{Encapsulation, checksum, header};
 use holdfast_protocol::v3::iana::IP_PROTOCOL;
 use holdfast_protocol::v3::{Format, Transport};
 
-use super::slow_path_parity::{one_hop_less, turned};
+use super::slow_path_parity::{decrement_ttl, swap_addresses};
 use super::*;
 use crate::samples::entries::{PEER_ID, format, pseudowire, session};
 use crate::samples::packets::udp;
@@ -49,11 +49,11 @@ fn in_ppp(packet: &[u8]) -> Vec<u8> {
 }
 
 fn routed(mut packet: Vec<u8>) -> Vec<u8> {
-    one_hop_less(&mut packet);
+    decrement_ttl(&mut packet);
     packet
 }
 
-fn check_up(bed: &mut Bed, entry: &TunnelEntry, receive: Format) {
+fn check_up(bed: &mut XdpFixture, entry: &TunnelEntry, receive: Format) {
     let (transport, packet) = (header::transport(&entry.peer), udp(false, 4000, 7, 50));
     let right = receive.message(transport, OWN_ID, None, &in_ppp(&packet));
     let (verdict, out) = bed.kernel.try_out("access", &from_peer(entry, &right));
@@ -94,8 +94,11 @@ fn check_up(bed: &mut Bed, entry: &TunnelEntry, receive: Format) {
     );
 }
 
-fn check_down(bed: &mut Bed, entry: &TunnelEntry, send: Format) {
-    let (transport, packet) = (header::transport(&entry.peer), turned(&udp(false, 4000, 7, 51)));
+fn check_down(bed: &mut XdpFixture, entry: &TunnelEntry, send: Format) {
+    let (transport, packet) = (
+        header::transport(&entry.peer),
+        swap_addresses(&udp(false, 4000, 7, 51)),
+    );
     let (verdict, out) = bed.kernel.try_out("core", &ethernet(&packet));
     assert_eq!(verdict, REDIRECT, "{send:?} {entry:?}");
     assert_eq!(
@@ -109,7 +112,7 @@ pub(super) fn message_to<'a>(entry: &TunnelEntry, out: &'a [u8]) -> &'a [u8] {
     let transport = header::transport(&entry.peer);
     let (out, outer) = (
         &out[ETHERNET..],
-        View::parse(&out[ETHERNET..]).expect("well formed"),
+        IpHeaderView::parse(&out[ETHERNET..]).expect("well formed"),
     );
     assert_eq!((outer.destination, outer.length), (entry.peer.ip(), out.len()));
     assert!(entry.peer.is_ipv6() || checksum::add(0, checksum::sum(&out[..outer.header])) == 0xffff);
@@ -138,7 +141,7 @@ pub(super) fn message_to<'a>(entry: &TunnelEntry, out: &'a [u8]) -> &'a [u8] {
 
 #[test]
 fn all_formats_are_forwarded() {
-    let mut bed = Bed::new(&[], &[]);
+    let mut bed = XdpFixture::new(&[], &[]);
     let kinds = [
         (0, false),
         (4, false),
@@ -168,8 +171,8 @@ fn all_formats_are_forwarded() {
 
 #[test]
 fn a_pseudowire_of_a_subscriber_is_forwarded_like_other_traffic() {
-    let mut bed = Bed::new(&[tunnel(4)], &[session(4, 11, [10, 0, 0, 1])]);
-    let mut packet = turned(&udp(false, 4000, 7, 50));
+    let mut bed = XdpFixture::new(&[tunnel(4)], &[session(4, 11, [10, 0, 0, 1])]);
+    let mut packet = swap_addresses(&udp(false, 4000, 7, 50));
     packet[9] = IP_PROTOCOL;
     ip::set_checksum(&mut packet[..20]);
     assert_eq!(bed.kernel.try_out("core", &ethernet(&packet)).0, REDIRECT);
@@ -185,7 +188,7 @@ fn v_40_a_circuit_that_is_down_leaves_the_fast_path() {
         Format::default(),
         Format::default(),
     );
-    let mut bed = Bed::new(&[entry], &[owner.clone()]);
+    let mut bed = XdpFixture::new(&[entry], &[owner.clone()]);
     for (is_active, verdict) in [(false, PASS), (true, REDIRECT)] {
         if let Encapsulation::V3(wire) = &mut owner.encapsulation {
             wire.is_active = is_active;
@@ -193,7 +196,7 @@ fn v_40_a_circuit_that_is_down_leaves_the_fast_path() {
         bed.apply(TableUpdate::Session(owner.clone()));
         assert_eq!(
             bed.kernel
-                .try_out("core", &ethernet(&turned(&udp(false, 4000, 7, 50))))
+                .try_out("core", &ethernet(&swap_addresses(&udp(false, 4000, 7, 50))))
                 .0,
             verdict
         );

@@ -23,7 +23,7 @@ use crate::fnv1a;
 /// Number of unanswered Requests after which the client solicits again (RFC 8415 §7.6).
 const REQUESTS_MAX: u32 = 10;
 /// The lifetime assumed for a prefix after a failover, when its real lifetime is unknown.
-const UNKNOWN_LIFE: Duration = Duration::from_secs(3600);
+const ASSUMED_LIFETIME: Duration = Duration::from_secs(3600);
 
 /// The state machine of the DHCPv6 prefix delegation client.
 #[derive(Debug)]
@@ -70,7 +70,7 @@ impl Client {
             server: Vec::new(),
             renew: now,
             rebind: now,
-            end: now + UNKNOWN_LIFE,
+            end: now + ASSUMED_LIFETIME,
         });
         let state = match lease {
             Some(_) => State::Rebinding,
@@ -119,20 +119,20 @@ impl Client {
         }
         let message = self.message(now, duid);
         self.sent += 1;
-        self.schedule(now);
+        self.schedule_retransmission(now);
         Some(message)
     }
 
     /// Handles a server's message, and returns whether the delegated prefix changed or was lost.
     pub fn handle_message(&mut self, now: Duration, duid: Duid, octets: &[u8]) -> bool {
         let before = self.prefix();
-        if let Some(answer) = Answer::parse(octets, (self.transaction, self.association), duid) {
-            self.follow(now, &answer);
+        if let Some(answer) = ServerMessage::parse(octets, (self.transaction, self.association), duid) {
+            self.handle_server_message(now, &answer);
         }
         self.prefix() != before
     }
 
-    fn follow(&mut self, now: Duration, answer: &Answer<'_>) {
+    fn handle_server_message(&mut self, now: Duration, answer: &ServerMessage<'_>) {
         match (&self.state, answer.kind, &answer.given) {
             (State::Soliciting, message::ADVERTISE, Some(_)) => {
                 self.enter(now, State::Requesting(answer.server.to_vec()));
@@ -146,13 +146,13 @@ impl Client {
                 self.lease = None;
                 self.enter(now, State::Soliciting);
                 // Back off before soliciting a server that has just refused.
-                self.schedule(now);
+                self.schedule_retransmission(now);
             }
             _ => {}
         }
     }
 
-    fn bind(&mut self, now: Duration, given: &Given, server: &[u8]) {
+    fn bind(&mut self, now: Duration, given: &OfferedPrefix, server: &[u8]) {
         let seconds = |seconds: u32| now + Duration::from_secs(seconds.into());
         let or = |time: u32, otherwise: u32| if time == 0 { otherwise } else { time };
         self.lease = Some(Lease {
@@ -178,7 +178,7 @@ impl Client {
     }
 
     /// Doubles the retransmission timeout and adds ±10 % jitter (RFC 8415 §15).
-    fn schedule(&mut self, now: Duration) {
+    fn schedule_retransmission(&mut self, now: Duration) {
         let (first, longest) = match self.state {
             State::Soliciting => (1, 120),
             State::Requesting(_) => (1, 30),
@@ -209,7 +209,7 @@ impl Client {
         let hundredths = now.saturating_sub(self.began).as_millis() / 10;
         let elapsed = u16::try_from(hundredths).unwrap_or(u16::MAX);
         writer.option(code::ELAPSED_TIME, &elapsed.to_be_bytes());
-        writer.option(code::REQUESTED, &code::SOLICIT_PACE.to_be_bytes());
+        writer.option(code::OPTION_REQUEST, &code::SOL_MAX_RT.to_be_bytes());
         if kind == message::SOLICIT {
             writer.option(code::RAPID_COMMIT, &[]);
         }
@@ -224,7 +224,7 @@ impl Client {
 
 /// A prefix from a server, with T1, T2 and its lifetimes in seconds.
 #[derive(Clone, Copy, Debug)]
-struct Given {
+struct OfferedPrefix {
     prefix: Ipv6Net,
     renew: u32,
     rebind: u32,
@@ -234,14 +234,14 @@ struct Given {
 
 /// A server's message that matches our transaction ID and DUID.
 #[derive(Debug)]
-struct Answer<'a> {
+struct ServerMessage<'a> {
     kind: u8,
     server: &'a [u8],
     is_rapid: bool,
-    given: Option<Given>,
+    given: Option<OfferedPrefix>,
 }
 
-impl<'a> Answer<'a> {
+impl<'a> ServerMessage<'a> {
     fn parse(octets: &'a [u8], (transaction, ours): ([u8; 3], [u8; 4]), duid: Duid) -> Option<Self> {
         let ([kind, named @ ..], rest) = octets.split_first_chunk::<4>()?;
         let options = Options::parse(rest)?;
@@ -251,7 +251,7 @@ impl<'a> Answer<'a> {
         let given = associations
             .filter_map(|(code, value)| Some((Association::parse(code, value)?, value)))
             .filter(|(association, _)| association.id == ours)
-            .find_map(|(association, value)| given(association, value));
+            .find_map(|(association, value)| parse_offered_prefix(association, value));
         Some(Self {
             kind: *kind,
             server,
@@ -261,7 +261,7 @@ impl<'a> Answer<'a> {
     }
 }
 
-fn given(association: Association<'_>, value: &[u8]) -> Option<Given> {
+fn parse_offered_prefix(association: Association<'_>, value: &[u8]) -> Option<OfferedPrefix> {
     let word = |octets: &[u8], at: usize| {
         let word = octets.get(at..at + 4)?;
         Some(u32::from_be_bytes(word.try_into().ok()?))
@@ -275,7 +275,7 @@ fn given(association: Association<'_>, value: &[u8]) -> Option<Given> {
         let (preferred, valid) = (word(value, 0)?, word(value, 4)?);
         let address = <[u8; 16]>::try_from(value.get(9..25)?).ok()?;
         let prefix = Ipv6Net::new(address.into(), *value.get(8)?).ok()?.trunc();
-        Some(Given {
+        Some(OfferedPrefix {
             prefix,
             renew,
             rebind,
@@ -290,7 +290,7 @@ fn given(association: Association<'_>, value: &[u8]) -> Option<Given> {
 mod tests {
     use proptest::prelude::*;
 
-    use super::super::{Server, answer};
+    use super::super::{Server, build_reply};
     use super::*;
 
     const START: Duration = Duration::from_secs(100);
@@ -314,23 +314,23 @@ mod tests {
 
     /// Sends the next message to Holdfast's own server, handles the reply, and returns the type of the sent
     /// message.
-    fn turn(client: &mut Client, delegated: Option<Ipv6Net>) -> u8 {
+    fn exchange(client: &mut Client, delegated: Option<Ipv6Net>) -> u8 {
         let now = client.poll_timeout();
         let said = client.handle_timeout(now, duid()).expect("it is due");
-        let reply = answer(&server(delegated), &said).expect("it is answered");
+        let reply = build_reply(&server(delegated), &said).expect("it is answered");
         client.handle_message(now, duid(), &reply);
         said[0]
     }
 
     #[test]
-    fn s_214_a_prefix_is_asked_for_kept_and_lost_in_the_end() {
+    fn s_214_prefix_is_solicited_renewed_and_expires_without_replies() {
         let ours = net("2001:db8:200::/56");
         let mut client = Client::begin(START, "berlin", None, 1);
-        assert_eq!(turn(&mut client, Some(ours)), message::SOLICIT);
+        assert_eq!(exchange(&mut client, Some(ours)), message::SOLICIT);
         assert_eq!(client.prefix(), Some(ours), "by rapid commit");
         let first_renewal = client.poll_timeout();
         assert!(first_renewal > START + Duration::from_secs(600));
-        assert_eq!(turn(&mut client, Some(ours)), message::RENEW);
+        assert_eq!(exchange(&mut client, Some(ours)), message::RENEW);
         // The server stops answering.
         let mut said = Vec::new();
         while client.prefix().is_some() {
@@ -345,18 +345,18 @@ mod tests {
     }
 
     #[test]
-    fn a_server_without_rapid_commit_is_asked_twice() {
+    fn server_without_rapid_commit_gets_solicit_then_request() {
         let ours = net("2001:db8:200::/56");
         let mut client = Client::begin(START, "berlin", None, 1);
         let solicit = client.handle_timeout(START, duid()).expect("it is due");
-        let advertise =
-            answer(&server(Some(ours)), &without(&solicit, code::RAPID_COMMIT)).expect("answered");
+        let advertise = build_reply(&server(Some(ours)), &without_option(&solicit, code::RAPID_COMMIT))
+            .expect("answered");
         assert!(!client.handle_message(START, duid(), &advertise));
-        assert_eq!(turn(&mut client, Some(ours)), message::REQUEST);
+        assert_eq!(exchange(&mut client, Some(ours)), message::REQUEST);
         assert_eq!(client.prefix(), Some(ours));
     }
 
-    fn without(octets: &[u8], left_out: u16) -> Vec<u8> {
+    fn without_option(octets: &[u8], left_out: u16) -> Vec<u8> {
         let mut writer = Writer::new(octets[0], [octets[1], octets[2], octets[3]]);
         let options = Options::parse(&octets[4..]).expect("they are ours");
         options
@@ -367,14 +367,14 @@ mod tests {
     }
 
     #[test]
-    fn a_new_owner_asks_for_the_same_and_takes_another() {
+    fn new_owner_rebinds_the_stored_prefix_and_accepts_a_changed_one() {
         let (before, now) = (net("2001:db8:200::/56"), net("2001:db8:300::/56"));
         let mut client = Client::begin(START, "berlin", Some(before), 1);
-        assert_eq!(turn(&mut client, Some(before)), message::REBIND);
+        assert_eq!(exchange(&mut client, Some(before)), message::REBIND);
         assert_eq!(client.prefix(), Some(before));
-        assert_eq!(turn(&mut client, Some(now)), message::RENEW);
+        assert_eq!(exchange(&mut client, Some(now)), message::RENEW);
         assert_eq!(client.prefix(), Some(now));
-        turn(&mut client, None);
+        exchange(&mut client, None);
         assert_eq!(client.prefix(), None);
         assert!(client.poll_timeout() > START, "a no is not asked about at once");
     }
@@ -388,7 +388,7 @@ mod tests {
             let mut client = Client::begin(START, "berlin", None, 1);
             client.handle_timeout(START, duid());
             client.handle_message(START, duid(), &octets);
-            let given = Given {
+            let given = OfferedPrefix {
                 prefix: net("2001:db8::/48"),
                 renew: lifetimes[0],
                 rebind: lifetimes[1],

@@ -9,16 +9,16 @@ pub(super) mod code {
     pub(in crate::ipv6::dhcp6) const IA_NA: u16 = 3;
     pub(in crate::ipv6::dhcp6) const IA_TA: u16 = 4;
     pub(in crate::ipv6::dhcp6) const IA_ADDRESS: u16 = 5;
-    pub(in crate::ipv6::dhcp6) const REQUESTED: u16 = 6;
+    pub(in crate::ipv6::dhcp6) const OPTION_REQUEST: u16 = 6;
     pub(in crate::ipv6::dhcp6) const PREFERENCE: u16 = 7;
     pub(in crate::ipv6::dhcp6) const ELAPSED_TIME: u16 = 8;
     pub(in crate::ipv6::dhcp6) const STATUS: u16 = 13;
     pub(in crate::ipv6::dhcp6) const RAPID_COMMIT: u16 = 14;
-    pub(in crate::ipv6::dhcp6) const NAME_SERVERS: u16 = 23;
+    pub(in crate::ipv6::dhcp6) const DNS_SERVERS: u16 = 23;
     pub(in crate::ipv6::dhcp6) const IA_PD: u16 = 25;
     pub(in crate::ipv6::dhcp6) const IA_PREFIX: u16 = 26;
     /// Every client must request this option (RFC 8415 §21.24).
-    pub(in crate::ipv6::dhcp6) const SOLICIT_PACE: u16 = 82;
+    pub(in crate::ipv6::dhcp6) const SOL_MAX_RT: u16 = 82;
 
     /// Returns whether the option is an identity association.
     pub(in crate::ipv6::dhcp6) const fn is_association(code: u16) -> bool {

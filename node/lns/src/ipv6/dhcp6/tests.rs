@@ -57,22 +57,22 @@ fn request(kind: u8, options: &[&[u8]]) -> Vec<u8> {
 }
 
 /// An IA in a reply: its ID, its prefixes with preferred and valid lifetimes, and its status.
-type Given = (u8, Vec<(String, u32, u32)>, Option<u16>);
+type ReplyIa = (u8, Vec<(String, u32, u32)>, Option<u16>);
 
 /// A reply, parsed independently of the code under test.
 #[derive(Debug, PartialEq, Eq)]
-struct Said {
+struct ParsedReply {
     kind: u8,
     options: Vec<(u16, Vec<u8>)>,
 }
 
-impl Said {
+impl ParsedReply {
     fn of(server: &Server<'_>, request: &[u8]) -> Self {
-        let octets = answer(server, request).expect("it is answered");
+        let octets = build_reply(server, request).expect("it is answered");
         assert_eq!(octets[1..4], [0xa, 0xb, 0xc]);
         let said = Self {
             kind: octets[0],
-            options: taken_apart(&octets[4..]),
+            options: parse_options(&octets[4..]),
         };
         assert_eq!(said.get(code::SERVER_ID), Some(&server.duid.0[..]));
         said
@@ -84,10 +84,10 @@ impl Said {
     }
 
     /// Returns the reply's IAs with this option code.
-    fn associations(&self, code: u16) -> Vec<Given> {
+    fn associations(&self, code: u16) -> Vec<ReplyIa> {
         let all = self.options.iter().filter(|(other, _)| *other == code);
         all.map(|(_, value)| {
-            let inner = taken_apart(&value[if code == code::IA_TA { 4 } else { 12 }..]);
+            let inner = parse_options(&value[if code == code::IA_TA { 4 } else { 12 }..]);
             let prefixes = inner.iter().filter(|(code, _)| *code == code::IA_PREFIX);
             let prefixes = prefixes.map(|(_, value)| {
                 let word = |at: usize| u32::from_be_bytes(value[at..at + 4].try_into().expect("four"));
@@ -106,7 +106,7 @@ impl Said {
     }
 }
 
-fn taken_apart(mut octets: &[u8]) -> Vec<(u16, Vec<u8>)> {
+fn parse_options(mut octets: &[u8]) -> Vec<(u16, Vec<u8>)> {
     let mut options = Vec::new();
     while let [a, b, c, d, rest @ ..] = octets {
         let (value, behind) = rest.split_at(usize::from(u16::from_be_bytes([*c, *d])));
@@ -117,27 +117,30 @@ fn taken_apart(mut octets: &[u8]) -> Vec<(u16, Vec<u8>)> {
     options
 }
 
-fn ours() -> (String, u32, u32) {
-    (delegated().to_string(), PREFERRED_S, VALID_S)
+fn expected_prefix() -> (String, u32, u32) {
+    (delegated().to_string(), PREFERRED_LIFETIME_S, VALID_LIFETIME_S)
 }
 
 #[test]
-fn solicit_and_request_give_the_sessions_prefix_and_name_servers() {
+fn solicit_and_request_return_the_prefix_and_dns_servers() {
     let dns = dns();
     let wish = ia(code::IA_PD, 7, &[]);
-    let advertise = Said::of(
+    let advertise = ParsedReply::of(
         &server(&dns),
         &request(message::SOLICIT, &[&client_id(), ORO, &wish]),
     );
-    let reply = Said::of(
+    let reply = ParsedReply::of(
         &server(&dns),
         &request(message::REQUEST, &[&client_id(), &server_id(), ORO, &wish]),
     );
     assert_eq!((advertise.kind, reply.kind), (message::ADVERTISE, message::REPLY));
     for said in [&advertise, &reply] {
         assert_eq!(said.get(code::CLIENT_ID), Some(CLIENT));
-        assert_eq!(said.get(code::NAME_SERVERS), Some(&dns[0].octets()[..]));
-        assert_eq!(said.associations(code::IA_PD), [(7, vec![ours()], None)]);
+        assert_eq!(said.get(code::DNS_SERVERS), Some(&dns[0].octets()[..]));
+        assert_eq!(
+            said.associations(code::IA_PD),
+            [(7, vec![expected_prefix()], None)]
+        );
     }
     // T1 and T2 are half and four fifths of the preferred lifetime.
     let value = reply.get(code::IA_PD).expect("it is there");
@@ -152,7 +155,7 @@ fn solicit_and_request_give_the_sessions_prefix_and_name_servers() {
 fn rapid_commit_is_answered_by_a_reply() {
     let wish = ia(code::IA_PD, 7, &[]);
     let rapid = option(code::RAPID_COMMIT, &[]);
-    let said = Said::of(
+    let said = ParsedReply::of(
         &server(&[]),
         &request(message::SOLICIT, &[&client_id(), &rapid, &wish]),
     );
@@ -160,19 +163,22 @@ fn rapid_commit_is_answered_by_a_reply() {
         (said.kind, said.get(code::RAPID_COMMIT)),
         (message::REPLY, Some(&[][..]))
     );
-    assert_eq!(said.associations(code::IA_PD), [(7, vec![ours()], None)]);
+    assert_eq!(
+        said.associations(code::IA_PD),
+        [(7, vec![expected_prefix()], None)]
+    );
 }
 
 #[test]
-fn s_138_of_200_prefixes_one_is_given_and_a_hint_is_ignored() {
+fn s_138_of_200_ia_pds_only_one_gets_a_prefix_and_hints_are_ignored() {
     let mut wishes = vec![client_id()];
     wishes.extend((0..200).map(|id| ia(code::IA_PD, id, &ia_prefix("2001:db8::/32"))));
     let wishes: Vec<&[u8]> = wishes.iter().map(Vec::as_slice).collect();
-    let octets = answer(&server(&[]), &request(message::SOLICIT, &wishes)).expect("it is answered");
-    assert!(octets.len() <= ANSWER_MAX, "{}", octets.len());
-    let said = Said::of(&server(&[]), &request(message::SOLICIT, &wishes));
+    let octets = build_reply(&server(&[]), &request(message::SOLICIT, &wishes)).expect("it is answered");
+    assert!(octets.len() <= REPLY_BYTES_MAX, "{}", octets.len());
+    let said = ParsedReply::of(&server(&[]), &request(message::SOLICIT, &wishes));
     let got = said.associations(code::IA_PD);
-    assert_eq!(got[0], (0, vec![ours()], None));
+    assert_eq!(got[0], (0, vec![expected_prefix()], None));
     assert!(got.len() > 40, "{}", got.len());
     for (id, prefixes, status) in &got[1..] {
         assert_eq!((prefixes.len(), *status), (0, Some(6)), "{id}");
@@ -180,43 +186,49 @@ fn s_138_of_200_prefixes_one_is_given_and_a_hint_is_ignored() {
 }
 
 #[test]
-fn a_hint_of_the_right_prefix_says_which_association_has_it() {
+fn ia_pd_that_hints_the_delegated_prefix_gets_it() {
     let first = ia(code::IA_PD, 1, &[]);
     let second = ia(code::IA_PD, 2, &ia_prefix(&delegated().to_string()));
     for kind in [message::SOLICIT, message::REBIND] {
-        let said = Said::of(&server(&[]), &request(kind, &[&client_id(), &first, &second]));
+        let said = ParsedReply::of(&server(&[]), &request(kind, &[&client_id(), &first, &second]));
         let got = said.associations(code::IA_PD);
-        assert_eq!((got[0].1.len(), &got[1]), (0, &(2, vec![ours()], None)));
+        assert_eq!(
+            (got[0].1.len(), &got[1]),
+            (0, &(2, vec![expected_prefix()], None))
+        );
     }
 }
 
 #[test]
-fn renew_and_rebind_go_on_from_the_row_alone() {
+fn renew_and_rebind_need_no_state_beyond_the_row() {
     let held = ia(code::IA_PD, 7, &ia_prefix(&delegated().to_string()));
     let renew = request(message::RENEW, &[&client_id(), &server_id(), &held]);
     let rebind = request(message::REBIND, &[&client_id(), &held]);
     for octets in [renew, rebind] {
-        let said = Said::of(&server(&[]), &octets);
+        let said = ParsedReply::of(&server(&[]), &octets);
         assert_eq!(said.kind, message::REPLY);
-        assert_eq!(said.associations(code::IA_PD), [(7, vec![ours()], None)]);
+        assert_eq!(
+            said.associations(code::IA_PD),
+            [(7, vec![expected_prefix()], None)]
+        );
     }
 }
 
 #[test]
-fn a_prefix_of_an_earlier_session_is_taken_back() {
+fn prefix_of_an_earlier_session_is_revoked() {
     let held = ia(code::IA_PD, 7, &ia_prefix("2001:db8:dead::/56"));
-    let said = Said::of(&server(&[]), &request(message::REBIND, &[&client_id(), &held]));
+    let said = ParsedReply::of(&server(&[]), &request(message::REBIND, &[&client_id(), &held]));
     let gone = ("2001:db8:dead::/56".to_owned(), 0, 0);
     assert_eq!(
         said.associations(code::IA_PD),
-        [(7, vec![ours(), gone.clone()], None)]
+        [(7, vec![expected_prefix(), gone.clone()], None)]
     );
     // The prefix is also revoked if the session has no prefix to replace it.
     let none = Server {
         delegated: None,
         ..server(&[])
     };
-    let said = Said::of(&none, &request(message::REBIND, &[&client_id(), &held]));
+    let said = ParsedReply::of(&none, &request(message::REBIND, &[&client_id(), &held]));
     assert_eq!(
         said.associations(code::IA_PD),
         [(7, vec![gone], Some(status::NO_BINDING))]
@@ -224,12 +236,12 @@ fn a_prefix_of_an_earlier_session_is_taken_back() {
 }
 
 #[test]
-fn a_session_without_a_prefix_says_so() {
+fn session_without_a_prefix_replies_no_prefix_avail() {
     let none = Server {
         delegated: None,
         ..server(&[])
     };
-    let said = Said::of(
+    let said = ParsedReply::of(
         &none,
         &request(message::SOLICIT, &[&client_id(), &ia(code::IA_PD, 7, &[])]),
     );
@@ -240,9 +252,9 @@ fn a_session_without_a_prefix_says_so() {
 }
 
 #[test]
-fn addresses_are_not_given() {
+fn ia_na_and_ia_ta_get_no_addrs_avail() {
     let wishes = [ia(code::IA_NA, 1, &[]), ia(code::IA_TA, 2, &[])].concat();
-    let said = Said::of(&server(&[]), &request(message::SOLICIT, &[&client_id(), &wishes]));
+    let said = ParsedReply::of(&server(&[]), &request(message::SOLICIT, &[&client_id(), &wishes]));
     for (code, id) in [(code::IA_NA, 1), (code::IA_TA, 2)] {
         assert_eq!(
             said.associations(code),
@@ -252,21 +264,21 @@ fn addresses_are_not_given() {
 }
 
 #[test]
-fn an_information_request_gets_name_servers() {
+fn information_request_returns_dns_servers() {
     let dns = dns();
-    let said = Said::of(&server(&dns), &request(message::INFORMATION_REQUEST, &[ORO]));
+    let said = ParsedReply::of(&server(&dns), &request(message::INFORMATION_REQUEST, &[ORO]));
     assert_eq!((said.kind, said.get(code::CLIENT_ID)), (message::REPLY, None));
-    assert_eq!(said.get(code::NAME_SERVERS), Some(&dns[0].octets()[..]));
-    let other = option(code::REQUESTED, &[0, 24]);
-    let said = Said::of(&server(&dns), &request(message::INFORMATION_REQUEST, &[&other]));
-    assert_eq!(said.get(code::NAME_SERVERS), None, "it did not ask for them");
+    assert_eq!(said.get(code::DNS_SERVERS), Some(&dns[0].octets()[..]));
+    let other = option(code::OPTION_REQUEST, &[0, 24]);
+    let said = ParsedReply::of(&server(&dns), &request(message::INFORMATION_REQUEST, &[&other]));
+    assert_eq!(said.get(code::DNS_SERVERS), None, "it did not ask for them");
 }
 
 #[test]
 fn release_and_decline_are_acknowledged() {
     let held = ia(code::IA_PD, 7, &ia_prefix(&delegated().to_string()));
     for kind in [message::RELEASE, message::DECLINE] {
-        let said = Said::of(&server(&[]), &request(kind, &[&client_id(), &server_id(), &held]));
+        let said = ParsedReply::of(&server(&[]), &request(kind, &[&client_id(), &server_id(), &held]));
         assert_eq!(
             (said.kind, said.get(code::STATUS)),
             (message::REPLY, Some(&[0, 0][..]))
@@ -275,26 +287,29 @@ fn release_and_decline_are_acknowledged() {
 }
 
 #[test]
-fn confirm_says_whether_the_addresses_are_of_the_link() {
+fn confirm_reports_whether_the_addresses_are_on_link() {
     for (address, status) in [("2001:db8:1::7", 0), ("2001:db8:2::7", 4)] {
         let address: Ipv6Addr = address.parse().expect("an address");
         let value = [&address.octets()[..], &[0; 8]].concat();
         let held = ia(code::IA_NA, 1, &option(code::IA_ADDRESS, &value));
-        let said = Said::of(&server(&[]), &request(message::CONFIRM, &[&client_id(), &held]));
+        let said = ParsedReply::of(&server(&[]), &request(message::CONFIRM, &[&client_id(), &held]));
         assert_eq!(said.get(code::STATUS), Some(&[0, status][..]));
     }
     let nothing = request(message::CONFIRM, &[&client_id(), &ia(code::IA_PD, 1, &[])]);
-    assert_eq!(answer(&server(&[]), &nothing), Err(Discard::NotForUs));
+    assert_eq!(build_reply(&server(&[]), &nothing), Err(Discard::NotForUs));
 }
 
 #[test]
-fn what_must_be_named_and_must_not() {
+fn message_with_wrong_identifiers_or_type_is_discarded() {
     let (client, own) = (client_id(), server_id());
     let other = option(code::SERVER_ID, &[0, 4, 1]);
     for kind in [message::SOLICIT, message::CONFIRM, message::REBIND] {
-        assert_eq!(answer(&server(&[]), &request(kind, &[])), Err(Discard::NotForUs));
+        assert_eq!(
+            build_reply(&server(&[]), &request(kind, &[])),
+            Err(Discard::NotForUs)
+        );
         let named = request(kind, &[&client, &own]);
-        assert_eq!(answer(&server(&[]), &named), Err(Discard::NotForUs));
+        assert_eq!(build_reply(&server(&[]), &named), Err(Discard::NotForUs));
     }
     for kind in [
         message::REQUEST,
@@ -304,36 +319,44 @@ fn what_must_be_named_and_must_not() {
     ] {
         for options in [&[&client[..]][..], &[&own], &[&client, &other]] {
             let octets = request(kind, options);
-            assert_eq!(answer(&server(&[]), &octets), Err(Discard::NotForUs), "{kind}");
+            assert_eq!(
+                build_reply(&server(&[]), &octets),
+                Err(Discard::NotForUs),
+                "{kind}"
+            );
         }
     }
     let asks = request(message::INFORMATION_REQUEST, &[&ia(code::IA_PD, 1, &[])]);
-    assert_eq!(answer(&server(&[]), &asks), Err(Discard::NotForUs));
+    assert_eq!(build_reply(&server(&[]), &asks), Err(Discard::NotForUs));
     for kind in [0, message::ADVERTISE, message::REPLY, 10, 12, 13, 14] {
         let octets = request(kind, &[&client]);
-        assert_eq!(answer(&server(&[]), &octets), Err(Discard::NotForUs), "{kind}");
+        assert_eq!(
+            build_reply(&server(&[]), &octets),
+            Err(Discard::NotForUs),
+            "{kind}"
+        );
     }
 }
 
 #[test]
-fn what_does_not_parse_is_dropped() {
+fn malformed_message_is_discarded() {
     let good = request(message::SOLICIT, &[&client_id(), &ia(code::IA_PD, 1, &[])]);
     for length in (0..good.len()).filter(|length| ![4, 18].contains(length)) {
-        let cut = answer(&server(&[]), &good[..length]);
+        let cut = build_reply(&server(&[]), &good[..length]);
         assert_eq!(cut, Err(Discard::Malformed), "{length}");
     }
     let short = option(code::IA_PD, &[0; 11]);
     let inner = ia(code::IA_PD, 1, &[0, 26, 0, 99]);
     for bad in [short, inner] {
         let octets = request(message::SOLICIT, &[&client_id(), &bad]);
-        assert_eq!(answer(&server(&[]), &octets), Err(Discard::Malformed));
+        assert_eq!(build_reply(&server(&[]), &octets), Err(Discard::Malformed));
     }
     let nameless = request(message::SOLICIT, &[&option(code::CLIENT_ID, &[0, 1])]);
-    assert_eq!(answer(&server(&[]), &nameless), Err(Discard::Malformed));
+    assert_eq!(build_reply(&server(&[]), &nameless), Err(Discard::Malformed));
 }
 
 #[test]
-fn the_server_is_the_same_on_all_nodes_of_a_cluster() {
+fn server_duid_depends_only_on_the_cluster_id() {
     assert_eq!(Duid::of_cluster("isp-1"), Duid::of_cluster("isp-1"));
     assert_ne!(Duid::of_cluster("isp-1"), Duid::of_cluster("isp-2"));
 }
@@ -350,14 +373,14 @@ proptest! {
             octets.extend(server_id());
         }
         options.iter().for_each(|(code, value)| octets.extend(option(*code, value)));
-        if let Ok(reply) = answer(&server(&dns()), &octets) {
-            prop_assert!(reply.len() <= ANSWER_MAX);
-            taken_apart(&reply[4..]);
+        if let Ok(reply) = build_reply(&server(&dns()), &octets) {
+            prop_assert!(reply.len() <= REPLY_BYTES_MAX);
+            parse_options(&reply[4..]);
         }
     }
 
     #[test]
     fn arbitrary_noise_never_panics(octets in proptest::collection::vec(any::<u8>(), 0..300)) {
-        let _ = answer(&server(&dns()), &octets);
+        let _ = build_reply(&server(&dns()), &octets);
     }
 }

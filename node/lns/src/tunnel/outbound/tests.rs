@@ -9,7 +9,7 @@ use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::message::{Iccn, Icrq, Proxy};
 use holdfast_protocol::{Event, Secret};
 
-use super::super::{Birth, CallRefusal, Occurrence};
+use super::super::{CallRefusal, RestoreParams, TunnelCounter};
 use super::*;
 
 const NOW: Now = Now {
@@ -39,7 +39,7 @@ fn caller(session: u32) -> Caller {
     }
 }
 
-fn bring(session: u32) -> Bring {
+fn outbound_call(session: u32) -> OutboundCall {
     let icrq = Icrq {
         assigned_session_id: id(1),
         call_serial: session,
@@ -60,14 +60,14 @@ fn bring(session: u32) -> Bring {
         },
         random_vector: Some([9; 16]),
     };
-    Bring {
+    OutboundCall {
         caller: caller(session),
         dial,
     }
 }
 
 /// Both ends of a tunnel, and the changes that the table has accepted from our end.
-struct Pair {
+struct TunnelPair {
     ours: Tunnel,
     theirs: Option<Connection>,
     secret: Option<&'static str>,
@@ -82,14 +82,14 @@ struct Pair {
     row: TunnelRow,
 }
 
-impl Pair {
+impl TunnelPair {
     fn new(secret: Option<&'static str>) -> Self {
         let tunnel = TunnelId::new(7).expect("not zero");
         let endpoint = SocketAddr::from(([192, 0, 2, 7], 1701));
         let row = first_row(NOW, settings(secret), tunnel, "next", (None, endpoint), None);
         let row = TunnelRow { revision: 1, ..row };
         Self {
-            ours: born(&row, &[], secret),
+            ours: restore_tunnel(&row, &[], secret),
             theirs: None,
             secret,
             rows: Vec::new(),
@@ -102,7 +102,7 @@ impl Pair {
     }
 
     /// Exchanges messages until both ends are idle. Returns the remote LNS's events.
-    fn talk(&mut self) -> Vec<Event> {
+    fn run_until_idle(&mut self) -> Vec<Event> {
         let mut events = Vec::new();
         loop {
             let commands: Vec<Command> = std::iter::from_fn(|| self.ours.poll_output()).collect();
@@ -111,7 +111,7 @@ impl Pair {
             }
             for command in commands {
                 match command {
-                    Command::Transmit(datagram) => self.hear(&datagram, &mut events),
+                    Command::Transmit(datagram) => self.deliver_to_remote(&datagram, &mut events),
                     Command::Propose(change) => {
                         let window = change.update.as_ref().and_then(|update| update.peer_window);
                         self.row.peer_window = window.unwrap_or(self.row.peer_window);
@@ -134,7 +134,7 @@ impl Pair {
         }
     }
 
-    fn hear(&mut self, datagram: &[u8], events: &mut Vec<Event>) {
+    fn deliver_to_remote(&mut self, datagram: &[u8], events: &mut Vec<Event>) {
         self.sent.extend_from_slice(datagram);
         match &mut self.theirs {
             Some(theirs) => theirs
@@ -152,10 +152,10 @@ impl Pair {
                 self.theirs = Some(theirs.expect("it takes the tunnel"));
             }
         }
-        self.answer(events);
+        self.send_remote_replies(events);
     }
 
-    fn answer(&mut self, events: &mut Vec<Event>) {
+    fn send_remote_replies(&mut self, events: &mut Vec<Event>) {
         let Some(theirs) = &mut self.theirs else { return };
         while let Some(event) = theirs.poll_event() {
             if let Event::CallRequested { peer, .. } = &event {
@@ -172,13 +172,13 @@ impl Pair {
         }
     }
 
-    fn theirs(&mut self) -> &mut Connection {
+    fn remote(&mut self) -> &mut Connection {
         self.theirs.as_mut().expect("it has been called")
     }
 }
 
-fn born(row: &TunnelRow, sessions: &[std::sync::Arc<SessionRow>], secret: Option<&str>) -> Tunnel {
-    let birth = Birth {
+fn restore_tunnel(row: &TunnelRow, sessions: &[std::sync::Arc<SessionRow>], secret: Option<&str>) -> Tunnel {
+    let birth = RestoreParams {
         v3: None,
         row,
         sessions,
@@ -196,18 +196,18 @@ fn lns_at(port: u16) -> SocketAddr {
 
 #[test]
 fn the_port_of_the_sccrp_is_the_peers_port_from_then_on() {
-    let mut pair = Pair::new(Some("hunter2"));
+    let mut pair = TunnelPair::new(Some("hunter2"));
     let zlb = [0xc8, 2, 0, 12, 0, 7, 0, 0, 0, 0, 0, 0];
     pair.ours.handle_input_from(NOW, lns_at(999), &zlb);
     assert_eq!(pair.ours.dialled_peer(), Some(lns_at(1701)));
     pair.port = 40_001;
-    pair.ours.bring(NOW, bring(1));
-    assert!(pair.talk().iter().any(is_connected));
+    pair.ours.bring(NOW, outbound_call(1));
+    assert!(pair.run_until_idle().iter().any(is_connected));
     assert_eq!(rows::peer(&pair.row), Some(lns_at(40_001)));
     pair.port = 40_002;
-    pair.ours.bring(NOW, bring(2));
+    pair.ours.bring(NOW, outbound_call(2));
     assert!(
-        !pair.talk().iter().any(is_connected),
+        !pair.run_until_idle().iter().any(is_connected),
         "the port changes only once"
     );
     assert_eq!(pair.ours.dialled_peer(), Some(lns_at(40_001)));
@@ -219,21 +219,24 @@ fn the_row_keeps_the_endpoint_that_was_dialled() {
     let mut row = first_row(NOW, settings(None), tunnel, "next", (None, lns_at(1701)), None);
     assert_eq!(dialled_endpoint(&row), Some(Endpoint::Address(lns_at(1701))));
     let name = "lns.example:1701".parse().expect("a name");
-    note_endpoint(&mut row, &name);
+    store_dialled_endpoint(&mut row, &name);
     assert_eq!(dialled_endpoint(&row), Some(name));
 }
 
 #[test]
 fn a_tunnel_stalls_while_a_message_is_unacknowledged_and_keeps_its_sessions() {
-    let mut pair = Pair::new(None);
-    assert_eq!(pair.ours.stalls_at(), Some(NOW.monotonic + STALLED_HALF_OPEN));
-    pair.ours.bring(NOW, bring(1));
-    pair.talk();
+    let mut pair = TunnelPair::new(None);
+    assert_eq!(
+        pair.ours.stalls_at(),
+        Some(NOW.monotonic + HALF_OPEN_STALL_TIMEOUT)
+    );
+    pair.ours.bring(NOW, outbound_call(1));
+    pair.run_until_idle();
     // From here on, the peer's acknowledgements are lost.
     pair.port = 999;
-    pair.ours.bring(NOW, bring(2));
-    pair.talk();
-    assert_eq!(pair.ours.stalls_at(), Some(NOW.monotonic + STALLED));
+    pair.ours.bring(NOW, outbound_call(2));
+    pair.run_until_idle();
+    assert_eq!(pair.ours.stalls_at(), Some(NOW.monotonic + STALL_TIMEOUT));
     let [high, low] = pair.ours.next_to_send.to_be_bytes();
     let zlb = [0xc8, 2, 0, 12, 0, 7, 0, 0, 0, 2, high, low];
     pair.ours.handle_input_from(NOW, lns_at(1701), &zlb);
@@ -246,14 +249,14 @@ fn is_connected(event: &Event) -> bool {
 }
 
 #[test]
-fn s_200_a_call_that_waits_for_its_tunnel_is_brought_once_that_is_open() {
-    let mut pair = Pair::new(Some("hunter2"));
-    pair.ours.bring(NOW, bring(1));
+fn s_200_queued_call_is_placed_once_the_tunnel_is_established() {
+    let mut pair = TunnelPair::new(Some("hunter2"));
+    pair.ours.bring(NOW, outbound_call(1));
     assert!(
         pair.rows.is_empty(),
         "the table takes no call of a tunnel that is not open"
     );
-    let events = pair.talk();
+    let events = pair.run_until_idle();
     assert!(events.iter().any(is_connected), "{events:?}");
     let states: Vec<_> = pair
         .rows
@@ -272,11 +275,11 @@ fn s_200_a_call_that_waits_for_its_tunnel_is_brought_once_that_is_open() {
 }
 
 #[test]
-fn s_201_a_password_goes_along_hidden_or_not_at_all() {
+fn s_201_proxy_password_is_relayed_hidden_or_not_at_all() {
     for secret in [Some("hunter2"), None] {
-        let mut pair = Pair::new(secret);
-        pair.ours.bring(NOW, bring(1));
-        let events = pair.talk();
+        let mut pair = TunnelPair::new(secret);
+        pair.ours.bring(NOW, outbound_call(1));
+        let events = pair.run_until_idle();
         let told = events.iter().find_map(|event| match event {
             Event::CallConnected { iccn, .. } => Some(iccn.proxy.authen_response.clone()),
             _ => None,
@@ -287,27 +290,30 @@ fn s_201_a_password_goes_along_hidden_or_not_at_all() {
 }
 
 #[test]
-fn s_202_the_words_of_the_other_lns_are_kept_for_the_lac() {
-    let mut pair = Pair::new(None);
-    pair.ours.bring(NOW, bring(1));
-    pair.talk();
+fn s_202_cdn_of_the_next_lns_is_relayed_to_the_lac() {
+    let mut pair = TunnelPair::new(None);
+    pair.ours.bring(NOW, outbound_call(1));
+    pair.run_until_idle();
     let cdn = Cdn::new(ResultCode::with_error(2, 4, "no address left"));
-    pair.theirs()
+    pair.remote()
         .close_call(NOW.monotonic, id(40), cdn.clone())
         .expect("it is there");
-    pair.answer(&mut Vec::new());
-    pair.talk();
+    pair.send_remote_replies(&mut Vec::new());
+    pair.run_until_idle();
     let [reason] = &pair.removed[..] else {
         panic!("{:?}", pair.removed);
     };
     assert_eq!(reason.why(), Why::OnwardCleared);
-    assert_eq!(crate::switching::relayed_avps::cdn(reason).result, cdn.result);
+    assert_eq!(
+        crate::switching::relayed_avps::cdn_for_lac(reason).result,
+        cdn.result
+    );
 }
 
 #[test]
-fn s_203_an_lns_that_never_answers_is_told_of_to_whoever_waits() {
-    let mut pair = Pair::new(None);
-    pair.ours.bring(NOW, bring(1));
+fn s_203_queued_calls_fail_when_the_lns_never_answers() {
+    let mut pair = TunnelPair::new(None);
+    pair.ours.bring(NOW, outbound_call(1));
     pair.ours
         .close(NOW, ResultCode::new(1), terminate_cause::LOST_CARRIER);
     while let Some(command) = pair.ours.poll_output() {
@@ -324,10 +330,10 @@ fn s_203_an_lns_that_never_answers_is_told_of_to_whoever_waits() {
 }
 
 #[test]
-fn s_204_a_new_owner_gives_up_what_was_not_answered_and_keeps_the_rest() {
-    let mut pair = Pair::new(None);
-    pair.ours.bring(NOW, bring(1));
-    pair.talk();
+fn s_204_restore_clears_unanswered_calls_and_keeps_connected_ones() {
+    let mut pair = TunnelPair::new(None);
+    pair.ours.bring(NOW, outbound_call(1));
+    pair.run_until_idle();
     let [waiting, connected] = &pair.rows[..] else {
         panic!("{:?}", pair.rows);
     };
@@ -345,7 +351,7 @@ fn s_204_a_new_owner_gives_up_what_was_not_answered_and_keeps_the_rest() {
     };
     let mut sessions = [waiting.clone(), connected.clone()];
     sessions.sort_by_key(|row| row.session_id);
-    let mut ours = born(&row, &sessions.map(std::sync::Arc::new), None);
+    let mut ours = restore_tunnel(&row, &sessions.map(std::sync::Arc::new), None);
     let commands: Vec<Command> = std::iter::from_fn(|| ours.poll_output()).collect();
     assert!(
         !commands
@@ -361,41 +367,41 @@ fn s_204_a_new_owner_gives_up_what_was_not_answered_and_keeps_the_rest() {
 }
 
 #[test]
-fn s_205_who_is_asked_to_take_calls_brings_none() {
-    let mut pair = Pair::new(None);
-    pair.ours.bring(NOW, bring(1));
-    pair.talk();
-    let dial = bring(2).dial;
-    pair.theirs()
+fn s_205_outbound_tunnel_refuses_calls_from_the_peer() {
+    let mut pair = TunnelPair::new(None);
+    pair.ours.bring(NOW, outbound_call(1));
+    pair.run_until_idle();
+    let dial = outbound_call(2).dial;
+    pair.remote()
         .place_call(NOW.monotonic, id(41), dial)
         .expect("the tunnel is open");
-    pair.answer(&mut Vec::new());
+    pair.send_remote_replies(&mut Vec::new());
     let refused = std::iter::from_fn(|| pair.ours.poll_output()).any(|command| {
         matches!(
             command,
-            Command::Count(Occurrence::CallRefused(CallRefusal::NotAllowed))
+            Command::Count(TunnelCounter::CallRefused(CallRefusal::NotAllowed))
         )
     });
     assert!(refused);
 }
 
 #[test]
-fn a_tunnel_takes_so_many_calls_and_no_more() {
-    let mut pair = Pair::new(None);
+fn outbound_calls_are_limited_by_max_sessions() {
+    let mut pair = TunnelPair::new(None);
     for session in 1..=3 {
-        pair.ours.bring(NOW, bring(session));
+        pair.ours.bring(NOW, outbound_call(session));
     }
-    pair.talk();
+    pair.run_until_idle();
     assert_eq!(pair.not_brought, [caller(3)]);
 }
 
 #[test]
-fn s_206_who_hangs_up_before_the_tunnel_is_open_leaves_nothing() {
-    let mut pair = Pair::new(None);
-    pair.ours.bring(NOW, bring(1));
+fn s_206_call_cancelled_before_the_tunnel_opens_leaves_no_row() {
+    let mut pair = TunnelPair::new(None);
+    pair.ours.bring(NOW, outbound_call(1));
     let ids = (TunnelId::new(5).expect("not zero"), id(1));
     pair.ours.give_up_brought(NOW, ids);
-    let events = pair.talk();
+    let events = pair.run_until_idle();
     assert!(
         !events
             .iter()
@@ -406,16 +412,16 @@ fn s_206_who_hangs_up_before_the_tunnel_is_open_leaves_nothing() {
 }
 
 #[test]
-fn a_tunnel_of_ours_without_calls_is_closed_after_a_while() {
-    let mut pair = Pair::new(None);
-    pair.ours.bring(NOW, bring(1));
-    pair.talk();
+fn idle_outbound_tunnel_is_closed_after_a_timeout() {
+    let mut pair = TunnelPair::new(None);
+    pair.ours.bring(NOW, outbound_call(1));
+    pair.run_until_idle();
     assert_eq!(pair.ours.idle_until, None);
-    pair.theirs()
+    pair.remote()
         .close_call(NOW.monotonic, id(40), Cdn::new(ResultCode::new(3)))
         .expect("it is there");
-    pair.answer(&mut Vec::new());
-    pair.talk();
+    pair.send_remote_replies(&mut Vec::new());
+    pair.run_until_idle();
     let until = pair.ours.idle_until.expect("nobody is there");
     assert!(pair.ours.poll_timeout() <= Some(until));
     for (monotonic, state) in [
@@ -425,7 +431,7 @@ fn a_tunnel_of_ours_without_calls_is_closed_after_a_while() {
         pair.ours.handle_timeout(Now { monotonic, ..NOW });
         assert_eq!(pair.ours.state(), state);
     }
-    pair.ours.bring(NOW, bring(2));
+    pair.ours.bring(NOW, outbound_call(2));
     let not_brought = std::iter::from_fn(|| pair.ours.poll_output()).find_map(|command| match command {
         Command::NotBrought { reason, .. } => Some(reason),
         _ => None,
@@ -441,7 +447,7 @@ fn site() -> Site {
 }
 
 #[test]
-fn s_208_who_loses_the_tie_leaves_without_a_word() {
+fn s_208_tunnel_that_loses_the_tie_break_closes_silently() {
     let tunnel = TunnelId::new(7).expect("not zero");
     let endpoint = SocketAddr::from(([192, 0, 2, 7], 1701));
     let with = |tie_breaker| Settings {
@@ -451,7 +457,7 @@ fn s_208_who_loses_the_tie_leaves_without_a_word() {
     let row = first_row(NOW, with(5), tunnel, "berlin", (None, endpoint), None);
     assert_eq!(tie_breaker(&row), Some(5), "a new owner knows it, too");
     for (theirs, stays) in [(4, false), (6, true)] {
-        let birth = Birth {
+        let birth = RestoreParams {
             v3: None,
             row: &TunnelRow {
                 revision: 1,
@@ -483,10 +489,10 @@ fn s_208_who_loses_the_tie_leaves_without_a_word() {
 }
 
 #[test]
-fn s_212_a_line_of_our_own_begins_and_ends_with_its_tunnel() {
-    let mut pair = Pair::new(Some("hunter2"));
+fn s_212_site_call_survives_a_restore_and_its_end_closes_the_tunnel() {
+    let mut pair = TunnelPair::new(Some("hunter2"));
     pair.ours.dial_out(NOW, site(), None);
-    assert!(pair.talk().iter().any(is_connected));
+    assert!(pair.run_until_idle().iter().any(is_connected));
     let row = pair.rows.last().expect("it is in the table").clone();
     assert_eq!(
         (row.state(), row.site.as_deref()),
@@ -508,7 +514,7 @@ fn s_212_a_line_of_our_own_begins_and_ends_with_its_tunnel() {
             None,
         )
     };
-    let mut heir = born(&tunnel, &[row.into()], None);
+    let mut heir = restore_tunnel(&tunnel, &[row.into()], None);
     heir.dial_out(NOW, site(), None);
     let commands: Vec<Command> = std::iter::from_fn(|| heir.poll_output()).collect();
     let is_first = matches!(&commands[0], Command::StartSession { proxy: None, .. });
@@ -518,11 +524,11 @@ fn s_212_a_line_of_our_own_begins_and_ends_with_its_tunnel() {
     assert!(is_first && !changes, "{commands:?}");
     // The remote LNS clears the call, so the tunnel is closed.
     let call = id(40);
-    pair.theirs()
+    pair.remote()
         .close_call(NOW.monotonic, call, Cdn::new(ResultCode::new(3)))
         .expect("it is there");
-    pair.answer(&mut Vec::new());
-    pair.talk();
+    pair.send_remote_replies(&mut Vec::new());
+    pair.run_until_idle();
     let reason = pair.removed.first().expect("the session is gone");
     assert_eq!(reason.why(), Why::SiteCleared);
     assert!(matches!(

@@ -43,7 +43,7 @@ fn merge_all(store: &Store) {
     store.prune(RETENTION, now).unwrap();
 }
 
-fn read(store: &Store, user: u64, width: Width) -> Vec<(u64, Bin)> {
+fn read(store: &Store, user: u64, width: BinWidth) -> Vec<(u64, Bin)> {
     let held = store.read(&Range::one(key(user)), width, 0);
     held.into_values()
         .flat_map(BTreeMap::into_values)
@@ -61,7 +61,7 @@ fn a_series_is_the_same_before_and_after_a_merge_and_a_restart() {
     let folder = tempfile::tempdir().unwrap();
     let store = open(&folder, 1);
     record(&store, 60, 30..40);
-    let hourly = read(&store, 7, Width::Hour);
+    let hourly = read(&store, 7, BinWidth::Hour);
     assert_eq!(
         Vec::from_iter(
             hourly
@@ -74,13 +74,13 @@ fn a_series_is_the_same_before_and_after_a_merge_and_a_restart() {
     let store = open(&folder, 1);
     assert_eq!(store.catalog().0.len(), 4);
     assert_eq!(
-        (read(&store, 7, Width::Fine), read(&store, 7, Width::Hour)),
+        (read(&store, 7, BinWidth::Fine), read(&store, 7, BinWidth::Hour)),
         (fine(7, 30..40), hourly)
     );
     // Record an earlier bin, as happens when the clock is set back.
     record(&store, 60, 29..30);
     merge_all(&store);
-    assert_eq!(read(&store, 7, Width::Fine), fine(7, 29..40));
+    assert_eq!(read(&store, 7, BinWidth::Fine), fine(7, 29..40));
 }
 
 #[test]
@@ -96,7 +96,7 @@ fn a_range_gives_its_first_keys_with_all_their_bins() {
     let mut keys: Vec<Key> = (1..=20).map(key).collect();
     keys.sort();
     assert_eq!(
-        Vec::from_iter(store.read(&range, Width::Fine, 0).into_keys()),
+        Vec::from_iter(store.read(&range, BinWidth::Fine, 0).into_keys()),
         keys[..5]
     );
 }
@@ -111,10 +111,10 @@ fn erasing_a_user_leaves_the_others() {
     store.memory().open.add_line(key(7), bin(0, 1));
     store.erase(&Key::of_user(b"USER7")).unwrap();
     assert_eq!(
-        (read(&store, 7, Width::Fine), read(&store, 7, Width::Hour)),
+        (read(&store, 7, BinWidth::Fine), read(&store, 7, BinWidth::Hour)),
         (vec![], vec![])
     );
-    assert_eq!(read(&store, 8, Width::Fine), fine(8, 0..4));
+    assert_eq!(read(&store, 8, BinWidth::Fine), fine(8, 0..4));
 }
 
 #[test]
@@ -129,14 +129,14 @@ fn a_damaged_file_is_a_gap() {
         .map(|(name, entry)| (*name, *entry))
         .unwrap();
     fs::write(store.path(name, entry), "damaged file").unwrap();
-    assert_eq!(read(&store, 7, Width::Fine), fine(7, 1..3));
+    assert_eq!(read(&store, 7, BinWidth::Fine), fine(7, 1..3));
     merge_all(&store);
-    assert_eq!(read(&store, 7, Width::Fine), fine(7, 1..3));
+    assert_eq!(read(&store, 7, BinWidth::Fine), fine(7, 1..3));
     assert!(store.metrics.get(Counter::QualityDamaged) > 0);
 }
 
 #[test]
-fn a_copy_arrives_whole_although_chunks_are_lost_and_lacks_forgotten_users() {
+fn replication_survives_lost_chunks_and_omits_forgotten_users() {
     let folder = tempfile::tempdir().unwrap();
     let (own, other) = (open(&folder, 1), open(&folder, 2));
     record(&own, 3_000, 0..2);
@@ -156,14 +156,14 @@ fn a_copy_arrives_whole_although_chunks_are_lost_and_lacks_forgotten_users() {
     assert_eq!(sender.take_failures(), 1);
     assert!(own.catalog().0.values().all(|entry| !entry.is_local));
     assert_eq!(
-        (read(&other, 7, Width::Fine), read(&other, 9, Width::Fine)),
+        (read(&other, 7, BinWidth::Fine), read(&other, 9, BinWidth::Fine)),
         (fine(7, 0..2), vec![])
     );
 }
 
 /// Verifies the sizes stated in `docs/line-quality.md`.
 #[test]
-fn a_busy_line_takes_631_bytes_per_hour_and_38_when_the_fine_bins_have_expired() {
+fn busy_line_takes_631_bytes_per_hour_fine_and_38_hourly() {
     let folder = tempfile::tempdir().unwrap();
     let store = open(&folder, 1);
     for number in 0..36 {
@@ -182,7 +182,7 @@ fn a_busy_line_takes_631_bytes_per_hour_and_38_when_the_fine_bins_have_expired()
 
 /// Format 1, as the first release with series wrote it.
 #[test]
-fn stored_files_open() {
+fn files_of_format_1_are_still_readable() {
     let folder = tempfile::tempdir().unwrap();
     let store = open(&folder, 1);
     for file in fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src/quality/stored")).unwrap() {
@@ -190,9 +190,9 @@ fn stored_files_open() {
         fs::copy(file.path(), store.folder.join(file.file_name())).unwrap();
     }
     store.load().unwrap();
-    assert_eq!(read(&store, 2, Width::Fine), fine(2, 0..3));
+    assert_eq!(read(&store, 2, BinWidth::Fine), fine(2, 0..3));
     assert_eq!(
-        read(&store, 2, Width::Hour),
+        read(&store, 2, BinWidth::Hour),
         [(HOUR, bin(0, 2).then(bin(1, 2)).then(bin(2, 2)))]
     );
 }

@@ -14,11 +14,11 @@ use holdfast_io::anycast::bird_client::Routers;
 use holdfast_io::netlink;
 
 /// The kernel's route to each destination, if there is one.
-pub type Routes = BTreeMap<IpAddr, Option<netlink::Found>>;
+pub type Routes = BTreeMap<IpAddr, Option<netlink::MatchedRoute>>;
 
 /// The routes and router states that one poll has found.
 #[derive(Clone, Debug, Default)]
-pub struct Look {
+pub struct RouteSnapshot {
     /// The routes to the LACs, with the address that each LAC dials as the source.
     pub lacs: Routes,
     /// The routes that a subscriber's packet would take to sample addresses on the internet.
@@ -31,14 +31,14 @@ pub struct Look {
 
 /// The configured assignment of routers to the LAC side and the core side. A router may be in neither list.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Sides {
+pub struct RouterSides {
     /// The routers towards the LACs.
     pub lacs: BTreeSet<IpAddr>,
     /// The routers towards the core.
     pub core: BTreeSet<IpAddr>,
 }
 
-impl Look {
+impl RouteSnapshot {
     /// Returns the routers that are down according to BIRD. A router that BIRD does not report is down if no
     /// link leads to it.
     pub fn down(&self) -> BTreeSet<IpAddr> {
@@ -46,15 +46,17 @@ impl Look {
             Some(found) => !found.is_up,
             // Only a directly connected link gives a route to a router that is more specific than the default
             // route.
-            None => !is_of_one_link(*router) && self.neighbours[router].is_none_or(|route| route.prefix == 0),
+            None => {
+                !is_ipv6_link_local(*router) && self.neighbours[router].is_none_or(|route| route.prefix == 0)
+            }
         };
         self.neighbours.keys().copied().filter(is_down).collect()
     }
 
     /// Classifies the route to each LAC. A route through the TUN device `tun` is unusable.
-    pub fn lacs(&self, sides: &Sides, tun: Option<u32>) -> BTreeMap<IpAddr, Found> {
+    pub fn lacs(&self, sides: &RouterSides, tun: Option<u32>) -> BTreeMap<IpAddr, Found> {
         let down = self.down();
-        let judge = |route: &Option<netlink::Found>| judge(*route, &sides.lacs, &down, tun);
+        let judge = |route: &Option<netlink::MatchedRoute>| classify_route(*route, &sides.lacs, &down, tun);
         self.lacs
             .iter()
             .map(|(lac, route)| (*lac, judge(route)))
@@ -65,12 +67,13 @@ impl Look {
     ///
     /// A network without internet access never has such a route. Until one has been `seen`, the state of the
     /// core-side routers decides.
-    pub fn core(&self, sides: &Sides, tun: Option<u32>, seen: bool) -> BTreeMap<IpAddr, Found> {
+    pub fn core(&self, sides: &RouterSides, tun: Option<u32>, seen: bool) -> BTreeMap<IpAddr, Found> {
         let down = self.down();
-        let judge = |route: &Option<netlink::Found>| match judge(*route, &sides.core, &down, tun) {
-            Found::Nothing => Found::Nothing,
-            Found::Default | Found::Specific => Found::Specific,
-        };
+        let judge =
+            |route: &Option<netlink::MatchedRoute>| match classify_route(*route, &sides.core, &down, tun) {
+                Found::Nothing => Found::Nothing,
+                Found::Default | Found::Specific => Found::Specific,
+            };
         let routes: BTreeMap<IpAddr, Found> = self
             .core
             .iter()
@@ -94,7 +97,7 @@ impl Look {
 
     /// Returns the configured core-side routers, or by default the routers that are not the next hop to any
     /// LAC.
-    fn core_routers(&self, sides: &Sides) -> BTreeSet<IpAddr> {
+    fn core_routers(&self, sides: &RouterSides) -> BTreeSet<IpAddr> {
         if !sides.core.is_empty() {
             return sides.core.clone();
         }
@@ -112,8 +115,8 @@ impl Look {
     }
 }
 
-fn judge(
-    route: Option<netlink::Found>,
+fn classify_route(
+    route: Option<netlink::MatchedRoute>,
     side: &BTreeSet<IpAddr>,
     down: &BTreeSet<IpAddr>,
     tun: Option<u32>,
@@ -131,7 +134,7 @@ fn judge(
 
 /// Whether `address` is IPv6 link-local. The route to such an address depends on the interface, which the
 /// configuration does not name.
-fn is_of_one_link(address: IpAddr) -> bool {
+fn is_ipv6_link_local(address: IpAddr) -> bool {
     matches!(address, IpAddr::V6(address) if address.is_unicast_link_local())
 }
 
@@ -147,8 +150,8 @@ mod tests {
         text.parse().expect("an address")
     }
 
-    fn route(prefix: u8, interface: u32, gateway: &str) -> Option<netlink::Found> {
-        Some(netlink::Found {
+    fn route(prefix: u8, interface: u32, gateway: &str) -> Option<netlink::MatchedRoute> {
+        Some(netlink::MatchedRoute {
             prefix,
             interface: Some(interface),
             gateway: gateway.parse().ok(),
@@ -157,9 +160,13 @@ mod tests {
 
     /// Builds a snapshot with router r1 towards the LACs and r2 towards the core. `up` has their states
     /// according to BIRD.
-    fn look(lac: Option<netlink::Found>, core: Option<netlink::Found>, up: [bool; 2]) -> Look {
+    fn snapshot(
+        lac: Option<netlink::MatchedRoute>,
+        core: Option<netlink::MatchedRoute>,
+        up: [bool; 2],
+    ) -> RouteSnapshot {
         let router = |is_up| Router { is_up, announced: 1 };
-        Look {
+        RouteSnapshot {
             lacs: [(ip("10.10.1.1"), lac)].into(),
             core: [(ip("198.41.0.4"), core)].into(),
             neighbours: [
@@ -171,12 +178,12 @@ mod tests {
         }
     }
 
-    fn one(found: &BTreeMap<IpAddr, Found>) -> Option<Found> {
+    fn first_result(found: &BTreeMap<IpAddr, Found>) -> Option<Found> {
         found.values().next().copied()
     }
 
     #[test]
-    fn what_leads_back_into_the_node_or_by_a_dead_router_is_no_way() {
+    fn route_through_tun_or_a_down_router_is_unusable() {
         let cases = [
             (None, Found::Nothing),
             (route(24, 9, ""), Found::Nothing),
@@ -187,9 +194,9 @@ mod tests {
             (route(24, 3, ""), Found::Specific),
         ];
         for (found, expected) in cases {
-            let look = look(found, None, [false, true]);
+            let look = snapshot(found, None, [false, true]);
             assert_eq!(
-                one(&look.lacs(&Sides::default(), TUN)),
+                first_result(&look.lacs(&RouterSides::default(), TUN)),
                 Some(expected),
                 "{found:?}"
             );
@@ -197,49 +204,49 @@ mod tests {
     }
 
     #[test]
-    fn the_operators_word_counts_more_than_routes() {
-        let sides = Sides {
+    fn configured_router_sides_take_precedence_over_routes() {
+        let sides = RouterSides {
             lacs: [ip("10.1.1.1")].into(),
             core: [ip("10.2.1.1")].into(),
         };
         let by_default = route(0, 2, "10.2.1.1");
-        let up = look(by_default, by_default, [true, true]);
+        let up = snapshot(by_default, by_default, [true, true]);
         assert_eq!(
-            one(&up.lacs(&sides, TUN)),
+            first_result(&up.lacs(&sides, TUN)),
             Some(Found::Specific),
             "r1 is up: any route will do"
         );
-        let down = look(route(16, 2, "10.2.1.1"), by_default, [false, true]);
-        assert_eq!(one(&down.lacs(&sides, TUN)), Some(Found::Nothing));
-        assert_eq!(one(&down.core(&sides, TUN, true)), Some(Found::Specific));
-        let by_r1 = look(None, route(0, 1, "10.1.1.1"), [true, false]);
-        assert_eq!(one(&by_r1.core(&sides, TUN, true)), Some(Found::Nothing));
+        let down = snapshot(route(16, 2, "10.2.1.1"), by_default, [false, true]);
+        assert_eq!(first_result(&down.lacs(&sides, TUN)), Some(Found::Nothing));
+        assert_eq!(first_result(&down.core(&sides, TUN, true)), Some(Found::Specific));
+        let by_r1 = snapshot(None, route(0, 1, "10.1.1.1"), [true, false]);
+        assert_eq!(first_result(&by_r1.core(&sides, TUN, true)), Some(Found::Nothing));
         assert_eq!(
-            one(&by_r1.core(&Sides::default(), TUN, true)),
+            first_result(&by_r1.core(&RouterSides::default(), TUN, true)),
             Some(Found::Specific),
             "a router that offers a route has one"
         );
     }
 
     #[test]
-    fn without_the_internet_the_routers_of_the_core_decide() {
+    fn core_router_state_decides_without_an_internet_route() {
         let lac = route(16, 1, "10.1.1.1");
         for (up, expected) in [(true, Found::Specific), (false, Found::Nothing)] {
-            let look = look(lac, None, [true, up]);
-            let core = look.core(&Sides::default(), TUN, false);
+            let look = snapshot(lac, None, [true, up]);
+            let core = look.core(&RouterSides::default(), TUN, false);
             assert_eq!(core, [(ip("10.2.1.1"), expected)].into());
             assert_eq!(
-                one(&look.core(&Sides::default(), TUN, true)),
+                first_result(&look.core(&RouterSides::default(), TUN, true)),
                 Some(Found::Nothing)
             );
         }
-        let nobody_knows = look(None, None, [true, true]).core(&Sides::default(), TUN, false);
+        let nobody_knows = snapshot(None, None, [true, true]).core(&RouterSides::default(), TUN, false);
         assert!(nobody_knows.is_empty());
     }
 
     #[test]
-    fn where_bird_says_nothing_the_links_do() {
-        let mut look = look(None, None, [true, true]);
+    fn router_state_falls_back_to_link_routes_without_bird() {
+        let mut look = snapshot(None, None, [true, true]);
         look.routers = None;
         assert!(look.down().is_empty());
         look.neighbours.insert(ip("10.1.1.1"), route(0, 2, "10.2.1.1"));

@@ -8,21 +8,21 @@ use std::sync::Arc;
 use holdfast_cluster::ways::Sample;
 use holdfast_config::Config;
 use holdfast_dataplane::ipsec::Mode;
-use holdfast_io::anycast::bird_client::{Routers, Speaker};
+use holdfast_io::anycast::bird_client::{BirdClient, Routers};
 use holdfast_io::ipsec::Monitor;
 use holdfast_io::netlink::{INTERNET, INTERNET6, Netlink};
 
-use super::route_evaluation::{Look, Routes};
+use super::route_evaluation::{RouteSnapshot, Routes};
 
 /// If BIRD does not answer, it is queried only every Nth poll, which is once per second.
-const SILENT_LOOKS: u32 = 5;
+const BIRD_RETRY_POLLS: u32 = 5;
 
 /// The connections to the kernel and to BIRD, and the addresses to look up.
 #[derive(Debug)]
-pub struct Kernel {
+pub struct RouteQuerier {
     /// Reopened after an error, because a late reply would be read as the reply to the next request.
     netlink: Option<Netlink>,
-    speaker: Option<Speaker>,
+    speaker: Option<BirdClient>,
     ipsec: Arc<Monitor>,
     /// The device through which subscribers are reached.
     tun: Option<u32>,
@@ -33,7 +33,7 @@ pub struct Kernel {
     silences: u32,
 }
 
-impl Kernel {
+impl RouteQuerier {
     /// `tun` is the index of the TUN device, if there is one.
     pub fn new(config: &Config, tun: Option<u32>, ipsec: Arc<Monitor>) -> Self {
         let anycast = config.anycast.as_ref();
@@ -42,9 +42,9 @@ impl Kernel {
             ipsec,
             speaker: anycast
                 .and_then(|anycast| anycast.speaker())
-                .map(|socket| Speaker::new(socket.to_owned())),
+                .map(|socket| BirdClient::new(socket.to_owned())),
             tun,
-            subscriber: subscriber(config),
+            subscriber: sample_subscriber_address(config),
             neighbours: anycast.map_or_else(Vec::new, |anycast| anycast.neighbours.clone()),
             silences: 0,
         }
@@ -52,7 +52,7 @@ impl Kernel {
 
     /// Queries the kernel and BIRD once. An error from BIRD does not fail the query, and is returned
     /// separately.
-    pub fn look(&mut self, lacs: &Sample) -> (io::Result<Look>, Option<io::Error>) {
+    pub fn look(&mut self, lacs: &Sample) -> (io::Result<RouteSnapshot>, Option<io::Error>) {
         let routes = self.routes(lacs);
         if routes.is_err() {
             self.netlink = None;
@@ -60,7 +60,7 @@ impl Kernel {
         // Query BIRD last. BIRD marks a router as down before it removes the routes, so the states are never
         // older than the routes.
         let (routers, silent) = self.routers();
-        (routes.map(|look| Look { routers, ..look }), silent)
+        (routes.map(|look| RouteSnapshot { routers, ..look }), silent)
     }
 
     /// Returns the routers' states, or BIRD's error. A busy BIRD can block this thread, so it is queried less
@@ -69,7 +69,7 @@ impl Kernel {
         let Some(speaker) = &mut self.speaker else {
             return (None, None);
         };
-        if self.silences > 0 && !self.silences.is_multiple_of(SILENT_LOOKS) {
+        if self.silences > 0 && !self.silences.is_multiple_of(BIRD_RETRY_POLLS) {
             self.silences += 1;
             return (None, None);
         }
@@ -86,7 +86,7 @@ impl Kernel {
         }
     }
 
-    fn routes(&mut self, lacs: &Sample) -> io::Result<Look> {
+    fn routes(&mut self, lacs: &Sample) -> io::Result<RouteSnapshot> {
         let netlink = match &mut self.netlink {
             Some(netlink) => netlink,
             None => self.netlink.insert(Netlink::open()?),
@@ -112,7 +112,7 @@ impl Kernel {
             .collect::<io::Result<Routes>>()?;
         let core = match self.subscriber.zip(self.tun) {
             None => Routes::new(),
-            Some((subscriber, tun)) => internet(subscriber)
+            Some((subscriber, tun)) => internet_addresses(subscriber)
                 .iter()
                 .map(|place| Ok((*place, netlink.find_forward(subscriber, tun, *place)?)))
                 .collect::<io::Result<Routes>>()?,
@@ -122,7 +122,7 @@ impl Kernel {
             .iter()
             .map(|router| Ok((*router, netlink.find_route(None, *router)?)))
             .collect::<io::Result<Routes>>()?;
-        Ok(Look {
+        Ok(RouteSnapshot {
             lacs,
             core,
             neighbours,
@@ -131,7 +131,7 @@ impl Kernel {
     }
 }
 
-fn internet(subscriber: IpAddr) -> &'static [IpAddr] {
+fn internet_addresses(subscriber: IpAddr) -> &'static [IpAddr] {
     match subscriber.is_ipv4() {
         true => &INTERNET,
         false => &INTERNET6,
@@ -139,7 +139,7 @@ fn internet(subscriber: IpAddr) -> &'static [IpAddr] {
 }
 
 /// Returns an address that a subscriber could have, from the first pool that has one.
-fn subscriber(config: &Config) -> Option<IpAddr> {
+fn sample_subscriber_address(config: &Config) -> Option<IpAddr> {
     let of_ipv4 = config.ipv4_pools().find_map(|pool| {
         let mut hosts = pool.prefixes.iter().flat_map(|prefix| prefix.hosts());
         hosts.find(|host| *host != pool.gateway)
@@ -160,8 +160,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_kernel_is_asked_again_and_again_by_one_socket() {
-        let mut kernel = Kernel::new(&config(""), None, Arc::default());
+    fn netlink_socket_is_reused_between_queries() {
+        let mut kernel = RouteQuerier::new(&config(""), None, Arc::default());
         let home: IpAddr = Ipv4Addr::LOCALHOST.into();
         let mut sample = Sample::default();
         sample.renew([(home, home)], false);
@@ -175,14 +175,14 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_bird_takes_no_route_away() {
+    fn route_query_succeeds_when_bird_does_not_answer() {
         let folder = tempfile::tempdir().expect("a folder");
         let nobody = folder.path().join("bird.ctl");
         let anycast = format!(
             "[anycast]\naddresses = [\"192.0.2.1\"]\nbird_socket = \"{}\"\n",
             nobody.display()
         );
-        let mut kernel = Kernel::new(&config(&anycast), None, Arc::default());
+        let mut kernel = RouteQuerier::new(&config(&anycast), None, Arc::default());
         let (look, silent) = kernel.look(&Sample::default());
         assert!(look.is_ok_and(|look| look.routers.is_none()));
         assert!(silent.is_some());

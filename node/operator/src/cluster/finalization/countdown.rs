@@ -113,7 +113,7 @@ impl Countdown {
 
     /// Returns whether `stored` must be rewritten: restarting from it would shorten the countdown, or
     /// lengthen it by more than a few seconds.
-    pub fn has_outdated(&self, stored: &Self) -> bool {
+    pub fn needs_saving(&self, stored: &Self) -> bool {
         self.delay != stored.delay
             || self
                 .counted
@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     const NODE: NodeId = NodeId::new(2);
-    const RUNS: Survey = Ok(Due::In(Duration::MAX));
+    const NO_OBSTACLE: Survey = Ok(Due::In(Duration::MAX));
 
     /// The seconds that remain after surveys at these times, each with its `auto_finalize`.
     fn remaining(surveys: &[(u64, u64, Survey)]) -> u64 {
@@ -167,14 +167,14 @@ mod tests {
     fn time_counts_only_between_two_surveys_without_an_obstacle() {
         let with = |survey| {
             remaining(&[
-                (50, 60, RUNS),
-                (52, 60, RUNS),
+                (50, 60, NO_OBSTACLE),
+                (52, 60, NO_OBSTACLE),
                 (54, 60, survey),
-                (56, 60, RUNS),
-                (57, 60, RUNS),
+                (56, 60, NO_OBSTACLE),
+                (57, 60, NO_OBSTACLE),
             ])
         };
-        assert_eq!(with(RUNS), 53);
+        assert_eq!(with(NO_OBSTACLE), 53);
         assert_eq!(with(Err(Obstacle::NoAnswer(NODE))), 57);
         assert_eq!(with(Ok(Due::Never(NODE))), 57);
         assert_eq!(
@@ -186,12 +186,18 @@ mod tests {
 
     #[test]
     fn a_jump_of_the_clock_does_not_count() {
-        assert_eq!(remaining(&[(0, 60, RUNS), (1_000_000, 60, RUNS)]), 55);
+        assert_eq!(
+            remaining(&[(0, 60, NO_OBSTACLE), (1_000_000, 60, NO_OBSTACLE)]),
+            55
+        );
     }
 
     #[test]
-    fn a_shorter_delay_counts_from_its_start() {
-        assert_eq!(remaining(&[(0, 60, RUNS), (5, 60, RUNS), (6, 3, RUNS)]), 3);
+    fn shorter_delay_restarts_the_countdown() {
+        assert_eq!(
+            remaining(&[(0, 60, NO_OBSTACLE), (5, 60, NO_OBSTACLE), (6, 3, NO_OBSTACLE)]),
+            3
+        );
         let (long, short) = (Duration::from_secs(60), Some(Duration::from_secs(3)));
         let countdown = Countdown {
             delay: Some(long),

@@ -19,7 +19,7 @@ const FILE: &str = "finalization";
 
 /// The content of the file, as JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Stored {
+pub struct StoredCountdown {
     /// The table version that the finalization leads to.
     target_version: u32,
     /// The incarnation of the process that wrote the file.
@@ -29,9 +29,10 @@ pub struct Stored {
     pub countdown: Countdown,
 }
 
-impl Stored {
-    /// Reads the file. `incarnation` is this node's latest one in the session table. If the file has an earlier one, another
-    /// release has run since, and the count starts again, as it does without a valid file.
+impl StoredCountdown {
+    /// Reads the file. `incarnation` is this node's latest one in the session table. If the file has an
+    /// earlier one, another release has run since, and the count starts again, as it does without a valid
+    /// file.
     pub fn read(directory: &Path, incarnation: u64) -> Self {
         let bytes = fs::read(directory.join(FILE)).unwrap_or_default();
         let stored = serde_json::from_slice::<Self>(&bytes).ok();
@@ -73,15 +74,15 @@ mod tests {
     #[test]
     fn the_file_is_ignored_if_it_is_damaged_or_another_release_has_run() {
         let directory = tempfile::tempdir().expect("a directory");
-        let read = |incarnation| Stored::read(directory.path(), incarnation);
-        let stored = Stored {
+        let read = |incarnation| StoredCountdown::read(directory.path(), incarnation);
+        let stored = StoredCountdown {
             is_founder: true,
             ..read(4)
         };
         stored.write(directory.path());
         assert_eq!(read(4), stored);
         assert!(!read(5).is_founder);
-        Stored {
+        StoredCountdown {
             target_version: COMMAND_VERSION - 1,
             ..stored
         }

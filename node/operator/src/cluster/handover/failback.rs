@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use holdfast_cluster::NodeId;
 use holdfast_cluster::liveness::Health;
-use holdfast_control::actors::context::Shared;
-use holdfast_io::{Pulses, clock};
-use holdfast_management::api::{ApiError, ClusterOrder};
+use holdfast_control::actors::context::NodeHandles;
+use holdfast_io::{ThreadProgressRegistry, clock};
+use holdfast_management::api::{ApiError, ClusterOperation};
 use holdfast_protocol::Group;
 use holdfast_runtime::members::Members;
 use holdfast_runtime::members::reclaim::{NodeState, Reclaim, ShareAmong};
@@ -17,7 +17,7 @@ use crate::cluster::commands::{move_first_share, move_groups};
 const LOG_TARGET: &str = "holdfast::operator::handover::comeback";
 
 /// Takes this node's initial share of the groups, and takes it back after each recovery. Spawn it as a task.
-pub async fn keep(shared: Arc<Shared>, pulses: Arc<Pulses>) {
+pub async fn run(shared: Arc<NodeHandles>, pulses: Arc<ThreadProgressRegistry>) {
     let Some(members) = &shared.members else { return };
     // An automatic member asks for its share in any case, and a joining one waits for the operator.
     let is_founder = shared.table.published().incarnation() == 1
@@ -51,10 +51,10 @@ pub async fn keep(shared: Arc<Shared>, pulses: Arc<Pulses>) {
 
 /// Drives `reclaim` until it asks for groups or ends. Only [`Reclaim::monitor`] needs the health of the threads.
 pub(crate) async fn next_request(
-    shared: &Shared,
+    shared: &NodeHandles,
     members: &Members,
     reclaim: &mut Reclaim,
-    pulses: Option<&Pulses>,
+    pulses: Option<&ThreadProgressRegistry>,
 ) -> Option<ShareAmong> {
     let published = shared.table.published();
     loop {
@@ -78,13 +78,13 @@ pub(crate) async fn next_request(
 
 /// Moves this node's share to it, and returns the number of groups that have moved.
 pub(crate) async fn move_share(
-    shared: &Shared,
+    shared: &NodeHandles,
     members: &Members,
     among: ShareAmong,
 ) -> Result<u32, ApiError> {
     let node = shared.table.published().me();
     match among {
         ShareAmong::AllMembers => move_first_share(shared, members).await,
-        ShareAmong::FitMembers => move_groups(shared, members, ClusterOrder::Undrain { node }).await,
+        ShareAmong::FitMembers => move_groups(shared, members, ClusterOperation::Undrain { node }).await,
     }
 }

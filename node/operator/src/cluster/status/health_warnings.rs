@@ -17,7 +17,7 @@ pub(super) const fn name(health: Health) -> &'static str {
     }
 }
 
-pub(super) fn of_node(node: &NodeStatus, health: Health) -> Option<String> {
+pub(super) fn stall_warning(node: &NodeStatus, health: Health) -> Option<String> {
     let what = match health {
         Health::Well | Health::Unsteady => return None,
         Health::Stalling => "stalls repeatedly",
@@ -36,7 +36,7 @@ pub(super) fn of_node(node: &NodeStatus, health: Health) -> Option<String> {
 
 /// Returns a warning if the failure timeout is too short for the round-trip times. The required timeout
 /// includes a margin, so the warning appears before calls fail.
-pub(super) fn of_timers(timing: &Timing, table_version: u32) -> Option<String> {
+pub(super) fn failure_timeout_warning(timing: &Timing, table_version: u32) -> Option<String> {
     let remedy = match () {
         () if timing.needed_timeout <= timing.timers.timeout() => return None,
         () if timing.needed_timeout > Timers::TIMEOUT_MAX => {
@@ -66,7 +66,7 @@ mod tests {
                 needed_timeout: Timers::timeout_for(Duration::from_millis(round_trip_ms)),
                 ..Timing::default()
             };
-            of_timers(&timing, version).unwrap_or_default()
+            failure_timeout_warning(&timing, version).unwrap_or_default()
         };
         assert_eq!(warning(45, TIMERS_FROM - 1), "");
         assert!(warning(50, TIMERS_FROM - 1).contains("all members are upgraded"));

@@ -10,7 +10,7 @@ use holdfast_config::{
 use ring::digest::{Context, SHA256};
 
 /// Length of one digest in bytes.
-pub(super) const DIGEST: usize = 16;
+pub(super) const DIGEST_LEN: usize = 16;
 
 /// The format version of the encoded digests. Digests in another format are ignored, and the newer release
 /// must do the comparison.
@@ -19,13 +19,13 @@ const VERSION: u8 = 1;
 /// Digests of the parts of a configuration. They are sent only to authenticated members, and are never
 /// logged.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub struct Agreement {
-    pub(super) pools: [u8; DIGEST],
-    pub(super) members: [u8; DIGEST],
-    pub(super) subscribers: [u8; DIGEST],
+pub struct ConfigDigests {
+    pub(super) pools: [u8; DIGEST_LEN],
+    pub(super) members: [u8; DIGEST_LEN],
+    pub(super) subscribers: [u8; DIGEST_LEN],
 }
 
-impl Agreement {
+impl ConfigDigests {
     /// Computes the digests of a configuration. The order of LACs matters, but the order of pools and members
     /// does not.
     pub fn of(config: &Config) -> Self {
@@ -45,14 +45,14 @@ impl Agreement {
         let mut subscribers = Digest::new();
         for lac in &config.lacs {
             subscribers.add(&lac_text(lac));
-            subscribers.add_octets(lac.secret.as_ref().map_or(&[], |secret| secret.expose()));
+            subscribers.add_bytes(lac.secret.as_ref().map_or(&[], |secret| secret.expose()));
             if let Some(previous) = &lac.previous_secret {
-                subscribers.add_octets(previous.expose());
+                subscribers.add_bytes(previous.expose());
             }
         }
         for user in &config.users {
             subscribers.add(&user_text(user));
-            subscribers.add_octets(user.password.expose());
+            subscribers.add_bytes(user.password.expose());
         }
         // Include these keys only if they are set, so that the digest matches that of a release without them.
         if config.login != LoginConfig::default() {
@@ -104,7 +104,7 @@ impl Agreement {
     /// Decodes another member's digests. Returns `None` if the format is unknown.
     pub fn decode(octets: &[u8]) -> Option<Self> {
         let (version, digests) = octets.split_first()?;
-        let ([pools, members, subscribers], []) = digests.as_chunks::<DIGEST>() else {
+        let ([pools, members, subscribers], []) = digests.as_chunks::<DIGEST_LEN>() else {
             return None;
         };
         (*version == VERSION).then_some(Self {
@@ -232,7 +232,7 @@ fn user_text(user: &UserConfig) -> String {
     text
 }
 
-impl Debug for Agreement {
+impl Debug for ConfigDigests {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Agreement").finish_non_exhaustive()
     }
@@ -247,22 +247,22 @@ impl Digest {
         Self(Context::new(&SHA256))
     }
 
-    fn of(parts: &[String]) -> [u8; DIGEST] {
+    fn of(parts: &[String]) -> [u8; DIGEST_LEN] {
         let mut digest = Self::new();
         parts.iter().for_each(|part| digest.add(part));
         digest.finish()
     }
 
     fn add(&mut self, part: &str) {
-        self.add_octets(part.as_bytes());
+        self.add_bytes(part.as_bytes());
     }
 
-    fn add_octets(&mut self, part: &[u8]) {
+    fn add_bytes(&mut self, part: &[u8]) {
         self.0.update(&(part.len() as u64).to_be_bytes());
         self.0.update(part);
     }
 
-    fn finish(self) -> [u8; DIGEST] {
+    fn finish(self) -> [u8; DIGEST_LEN] {
         let digest = self.0.finish();
         *digest.as_ref().first_chunk().expect("SHA-256 has 32 octets")
     }

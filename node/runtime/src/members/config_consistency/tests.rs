@@ -2,14 +2,14 @@
 
 use holdfast_config::DefaultPools;
 
-use super::digests::{DIGEST, lac_text, policy_text};
+use super::digests::{DIGEST_LEN, lac_text, policy_text};
 use super::*;
 
-fn agreement(pools: u8, subscribers: u8) -> Agreement {
-    Agreement {
-        pools: [pools; DIGEST],
-        members: [0; DIGEST],
-        subscribers: [subscribers; DIGEST],
+fn digests_of(pools: u8, subscribers: u8) -> ConfigDigests {
+    ConfigDigests {
+        pools: [pools; DIGEST_LEN],
+        members: [0; DIGEST_LEN],
+        subscribers: [subscribers; DIGEST_LEN],
     }
 }
 
@@ -23,12 +23,12 @@ fn hello(node: NodeId, versions: (u32, u32), said: Vec<u8>) -> Hello {
         configuration: said,
         boot: 1,
         lineage: holdfast_cluster::replica::Lineage::default(),
-        past: Past::default(),
+        past: StoredMembership::default(),
     }
 }
 
-fn heard(said: &[(u64, Agreement)]) -> Agreements {
-    let agreements = Agreements::new(agreement(1, 1), (1, 2));
+fn with_reports(said: &[(u64, ConfigDigests)]) -> ConfigConsistency {
+    let agreements = ConfigConsistency::new(digests_of(1, 1), (1, 2));
     for (node, theirs) in said {
         agreements.hello(
             NodeId::new(*node),
@@ -39,52 +39,56 @@ fn heard(said: &[(u64, Agreement)]) -> Agreements {
 }
 
 #[test]
-fn what_is_told_is_understood() {
-    let said = agreement(1, 2).encode();
-    assert_eq!(Agreement::decode(&said), Some(agreement(1, 2)));
-    assert_eq!(Agreement::decode(&said[1..]), None);
-    assert_eq!(Agreement::decode(&[]), None);
+fn digests_round_trip_and_unknown_formats_are_rejected() {
+    let said = digests_of(1, 2).encode();
+    assert_eq!(ConfigDigests::decode(&said), Some(digests_of(1, 2)));
+    assert_eq!(ConfigDigests::decode(&said[1..]), None);
+    assert_eq!(ConfigDigests::decode(&[]), None);
     let mut newer = said;
     newer[0] = 2;
-    assert_eq!(Agreement::decode(&newer), None);
+    assert_eq!(ConfigDigests::decode(&newer), None);
 }
 
 #[test]
-fn other_pools_than_most_have_are_refused() {
-    let (same, other) = (agreement(1, 1), agreement(2, 1));
-    assert_eq!(heard(&[]).refusal(NodeId::new(2)), None);
+fn node_whose_pools_differ_from_the_majority_must_not_start() {
+    let (same, other) = (digests_of(1, 1), digests_of(2, 1));
+    assert_eq!(with_reports(&[]).refusal(NodeId::new(2)), None);
     assert_eq!(
-        heard(&[(2, same), (3, other)]).refusal(NodeId::new(3)),
+        with_reports(&[(2, same), (3, other)]).refusal(NodeId::new(3)),
         None,
         "two against one"
     );
-    assert!(heard(&[(2, other), (3, other)]).refusal(NodeId::new(1)).is_some());
     assert!(
-        heard(&[(2, other)]).refusal(NodeId::new(2)).is_some(),
+        with_reports(&[(2, other), (3, other)])
+            .refusal(NodeId::new(1))
+            .is_some()
+    );
+    assert!(
+        with_reports(&[(2, other)]).refusal(NodeId::new(2)).is_some(),
         "the leader decides"
     );
-    assert_eq!(heard(&[(2, other)]).refusal(NodeId::new(1)), None);
-    let text = heard(&[(2, other), (3, other)])
+    assert_eq!(with_reports(&[(2, other)]).refusal(NodeId::new(1)), None);
+    let text = with_reports(&[(2, other), (3, other)])
         .refusal(NodeId::new(3))
         .expect("refused");
     assert!(text.contains("node 3 has different pools"), "{text}");
 }
 
 #[test]
-fn other_secrets_are_named_and_tolerated() {
-    let agreements = heard(&[(2, agreement(1, 9)), (3, agreement(1, 9))]);
+fn different_secrets_are_reported_but_tolerated() {
+    let agreements = with_reports(&[(2, digests_of(1, 9)), (3, digests_of(1, 9))]);
     assert_eq!(agreements.differences(NodeId::new(2)), [Difference::Subscribers]);
     assert_eq!(agreements.refusal(NodeId::new(2)), None);
-    agreements.changed(NodeId::new(2), agreement(1, 1));
+    agreements.changed(NodeId::new(2), digests_of(1, 1));
     assert_eq!(agreements.differences(NodeId::new(2)), []);
-    agreements.reconfigure(agreement(1, 9));
+    agreements.reconfigure(digests_of(1, 9));
     assert_eq!(agreements.differences(NodeId::new(2)), [Difference::Subscribers]);
     assert_eq!(agreements.differences(NodeId::new(3)), []);
 }
 
 #[test]
-fn a_clock_that_is_off_is_named_until_it_is_set() {
-    let agreements = heard(&[(2, agreement(1, 1))]);
+fn clock_skew_is_reported_until_it_is_corrected() {
+    let agreements = with_reports(&[(2, digests_of(1, 1))]);
     let noon = Duration::from_secs(1_800_000_000);
     let hour = Duration::from_secs(3_600);
     let said = |theirs: Duration| {
@@ -110,8 +114,8 @@ fn a_clock_that_is_off_is_named_until_it_is_set() {
 }
 
 #[test]
-fn versions_without_one_in_common_are_refused_and_overlapping_ones_not() {
-    let agreements = Agreements::new(agreement(1, 1), (2, 3));
+fn table_version_ranges_must_overlap() {
+    let agreements = ConfigConsistency::new(digests_of(1, 1), (2, 3));
     agreements.hello(NodeId::new(2), &hello(NodeId::new(2), (3, 4), Vec::new()));
     assert_eq!(agreements.differences(NodeId::new(2)), []);
     agreements.hello(NodeId::new(2), &hello(NodeId::new(2), (4, 5), Vec::new()));
@@ -123,7 +127,7 @@ fn versions_without_one_in_common_are_refused_and_overlapping_ones_not() {
 }
 
 #[test]
-fn the_way_to_a_lac_is_each_nodes_own_and_of_no_concern_to_a_node_that_does_not_know_it() {
+fn lac_digest_ignores_path_mtu_and_matches_earlier_releases() {
     let text = "[node]\nlisten = [\"127.0.0.1:1701\"]\n[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/24\"]\n\
                 [[lac]]\nname = \"a\"\nhost_name = \"*\"\nsecret = \"s\"\n";
     let parse = |more: &str| {
@@ -132,7 +136,7 @@ fn the_way_to_a_lac_is_each_nodes_own_and_of_no_concern_to_a_node_that_does_not_
     };
     let (plain, narrow) = (parse(""), parse("path_mtu = 1400\n"));
     assert_eq!(narrow.lacs[0].path_mtu, Some(1400));
-    assert_eq!(Agreement::of(&plain), Agreement::of(&narrow));
+    assert_eq!(ConfigDigests::of(&plain), ConfigDigests::of(&narrow));
     let said_before = format!("{:?}", plain.lacs[0]).replace(", path_mtu: None", "");
     let said_before = said_before.replace(", probe_interval: None", "");
     let said_before = said_before.replace(
@@ -164,7 +168,7 @@ fn secrets_and_pools_change_the_digests() {
             "[node]\nlisten = [\"127.0.0.1:1701\"]\n[[pool]]\nname = \"p\"\nprefixes = [\"{pool}\"]\n\
              [[lac]]\nname = \"a\"\nhost_name = \"*\"\nsecret = \"{secret}\"\n"
         );
-        Agreement::of(&holdfast_config::Config::parse("f".as_ref(), &text, Vec::new()).expect("sound"))
+        ConfigDigests::of(&holdfast_config::Config::parse("f".as_ref(), &text, Vec::new()).expect("sound"))
     };
     let one = parse("100.64.0.0/24", "hunter2");
     assert_eq!(one, parse("100.64.0.0/24", "hunter2"));

@@ -14,32 +14,32 @@ use std::time::Duration;
 use holdfast_cluster::NodeId;
 use serde::{Deserialize, Serialize};
 
-pub use self::accounting_routes::Route;
+pub use self::accounting_routes::AccountingRoute;
 use holdfast_aaa::radius::client::Purpose;
-use holdfast_aaa::radius::client::reachability::{GAP_MAX, REPLY_TIMEOUT, Reach, Service};
+use holdfast_aaa::radius::client::reachability::{GAP_MAX, REPLY_TIMEOUT, Service, ServiceReachability};
 
-use super::Lack;
+use super::Deficiency;
 
 /// How long a member's fitness report is valid.
-const NOTE_LIFETIME: Duration = Duration::from_secs(3);
+const REPORT_LIFETIME: Duration = Duration::from_secs(3);
 /// How long this node's checks must have failed while those of another member succeeded. It exceeds [`GAP_MAX`], so
 /// that an outage for all nodes cannot hide between two replies.
-const PROOF: Duration = Duration::from_secs(6);
-const _: () = assert!(PROOF.as_millis() > GAP_MAX.as_millis());
+const OUTAGE_PROOF_TIME: Duration = Duration::from_secs(6);
+const _: () = assert!(OUTAGE_PROOF_TIME.as_millis() > GAP_MAX.as_millis());
 /// A deficiency ends when checks have succeeded for this long, or when no session has used the missing filter
 /// for this long.
-const RECOVERY: Duration = Duration::from_secs(10);
+const RECOVERY_TIME: Duration = Duration::from_secs(10);
 /// How long another member must have fewer deficiencies before this node becomes unfit. Members that share a
 /// fault report it within this time.
-const SETTLE: Duration = Duration::from_secs(1);
+const SETTLE_TIME: Duration = Duration::from_secs(1);
 /// A node that still has a deficiency requests no groups for this long after it was unfit.
 const HOLD_DOWN: Duration = Duration::from_secs(60);
 
 /// A member's report on its own fitness.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Note {
-    pub lacks: BTreeSet<Lack>,
+pub struct FitnessReport {
+    pub lacks: BTreeSet<Deficiency>,
     /// Whether the member should own no tunnel groups.
     pub is_unfit: bool,
     /// Whether the member authenticates subscribers with RADIUS.
@@ -49,7 +49,7 @@ pub struct Note {
     /// The RADIUS services that the member suspects of an outage, and that all members should check.
     pub doubts: BTreeSet<Service>,
     /// The member's results for the services that are being checked.
-    pub reach: Vec<(Service, Reach)>,
+    pub reach: Vec<(Service, ServiceReachability)>,
 }
 
 /// The state of another member, apart from its fitness report.
@@ -66,18 +66,18 @@ pub struct Peer {
 
 /// The inputs of one assessment.
 #[derive(Clone, Debug, Default)]
-pub struct View {
+pub struct AssessmentInputs {
     pub me: NodeId,
     pub is_witness: bool,
     pub owns_groups: bool,
-    /// See [`Note::has_radius`].
+    /// See [`FitnessReport::has_radius`].
     pub has_radius: bool,
     pub has_local_users: bool,
     /// The configuration was reloaded since the last assessment.
     pub is_reloaded: bool,
     pub missing_filters: BTreeSet<String>,
     /// The reachability of every configured RADIUS service.
-    pub reach: BTreeMap<Service, Reach>,
+    pub reach: BTreeMap<Service, ServiceReachability>,
     /// All other members, including those that are down.
     pub peers: BTreeMap<NodeId, Peer>,
 }
@@ -92,69 +92,72 @@ struct Outage {
 
 /// Decides this node's fitness from its own state and the other members' reports.
 #[derive(Debug, Default)]
-pub struct Assessor {
+pub struct FitnessAssessor {
     /// The time and the inputs of the last assessment.
     now: Duration,
-    view: View,
+    view: AssessmentInputs,
     started: Option<Duration>,
-    own: Note,
+    own: FitnessReport,
     /// The last report of each member, with its time of arrival.
-    notes: BTreeMap<NodeId, (Duration, Note)>,
+    notes: BTreeMap<NodeId, (Duration, FitnessReport)>,
     outages: BTreeMap<Service, Outage>,
     /// When each missing filter was last in use.
     filters: BTreeMap<String, Duration>,
     had_radius: bool,
     /// The members that were seen without RADIUS servers while this node had none either.
     were_without_radius: BTreeSet<NodeId>,
-    routes: accounting_routes::State,
+    routes: accounting_routes::RoutingState,
     outranked_since: Option<Duration>,
     last_unfit: Option<Duration>,
     has_given_up_groups: bool,
 }
 
-impl Assessor {
-    pub fn handle_note(&mut self, now: Duration, from: NodeId, note: Note) {
+impl FitnessAssessor {
+    pub fn handle_report(&mut self, now: Duration, from: NodeId, note: FitnessReport) {
         self.notes.insert(from, (now, note));
     }
 
     /// Assesses this node and returns its fitness report.
-    pub fn handle_view(&mut self, now: Duration, view: View) -> Note {
+    pub fn assess(&mut self, now: Duration, view: AssessmentInputs) -> FitnessReport {
         self.started.get_or_insert(now);
         self.notes
             .retain(|node, _| view.peers.get(node).is_some_and(|peer| !peer.is_older));
         (self.now, self.view) = (now, view);
-        self.follow_outages();
-        self.follow_configuration();
-        self.follow_routes();
+        self.update_outages();
+        self.update_configuration();
+        self.update_routes();
         self.own.lacks = if self.view.is_witness {
             BTreeSet::new()
         } else {
-            self.lacks()
+            self.deficiencies()
         };
         self.decide_fitness();
-        self.describe_radius();
+        self.update_radius_report();
         self.own.clone()
     }
 
     /// Returns the unexpired report of a member or of this node.
-    pub fn note_of(&self, node: NodeId) -> Option<&Note> {
+    pub fn report_of(&self, node: NodeId) -> Option<&FitnessReport> {
         if node == self.view.me {
             return Some(&self.own);
         }
         let (at, note) = self.notes.get(&node)?;
-        (self.now < *at + NOTE_LIFETIME).then_some(note)
+        (self.now < *at + REPORT_LIFETIME).then_some(note)
     }
 
     /// Returns the members that should own no groups, possibly including this node.
     pub fn unfit(&self) -> BTreeSet<NodeId> {
         let all = self.notes.keys().copied().chain([self.view.me]);
-        all.filter(|node| self.note_of(*node).is_some_and(|note| note.is_unfit))
+        all.filter(|node| self.report_of(*node).is_some_and(|note| note.is_unfit))
             .collect()
     }
 
     /// Returns the services that this node or another member suspects of an outage.
     pub fn wanted_checks(&self) -> BTreeSet<Service> {
-        let notes = self.serving().map(|(_, note)| note).chain([&self.own]);
+        let notes = self
+            .serving_member_reports()
+            .map(|(_, note)| note)
+            .chain([&self.own]);
         notes
             .filter(|_| !self.view.is_witness)
             .flat_map(|note| note.doubts.iter().cloned())
@@ -163,14 +166,15 @@ impl Assessor {
 
     /// Whether a healthy member forwards sessions whose packets this node drops.
     pub fn is_last_resort(&self) -> bool {
-        self.is_outranked(Lack::affects_forwarding)
+        self.is_outranked(Deficiency::affects_forwarding)
     }
 
     /// Returns whether this node must not request groups, because a member with fewer deficiencies is
     /// available or may be absent only briefly.
     pub fn is_held_down(&self) -> bool {
         let was_unfit = self.last_unfit.is_some_and(|at| self.now < at + HOLD_DOWN);
-        self.outranked_since.is_some() || (was_unfit && self.own.lacks.iter().any(Lack::affects_tunnels))
+        self.outranked_since.is_some()
+            || (was_unfit && self.own.lacks.iter().any(Deficiency::affects_tunnels))
     }
 
     /// Whether this node lost its groups by being unfit, rather than by a drain.
@@ -184,12 +188,12 @@ impl Assessor {
     }
 
     /// Returns the unexpired reports of the other members, except witnesses.
-    fn serving(&self) -> impl Iterator<Item = (NodeId, &Note)> {
+    fn serving_member_reports(&self) -> impl Iterator<Item = (NodeId, &FitnessReport)> {
         let peers = self.view.peers.iter().filter(|(_, peer)| !peer.is_witness);
-        peers.filter_map(|(node, _)| Some((*node, self.note_of(*node)?)))
+        peers.filter_map(|(node, _)| Some((*node, self.report_of(*node)?)))
     }
 
-    fn follow_outages(&mut self) {
+    fn update_outages(&mut self) {
         let (now, reach) = (self.now, &self.view.reach);
         let is_over = |service: &Service, outage: &mut Outage| {
             reach.get(service).is_none_or(|reach| {
@@ -197,7 +201,7 @@ impl Assessor {
                 reach.request_answered.is_some_and(is_recent)
                     || reach
                         .checks_answered
-                        .is_some_and(|(first, last)| is_recent(last) && first >= last + RECOVERY)
+                        .is_some_and(|(first, last)| is_recent(last) && first >= last + RECOVERY_TIME)
             })
         };
         let over: Vec<_> = self
@@ -222,9 +226,9 @@ impl Assessor {
         }
     }
 
-    fn answers_only_others(&self, service: &Service, own: &Reach) -> bool {
-        let overlap = |(at, note): &(Duration, Note)| {
-            let (first, last) = note.reach_of(service)?.checks_answered?;
+    fn answers_only_others(&self, service: &Service, own: &ServiceReachability) -> bool {
+        let overlap = |(at, note): &(Duration, FitnessReport)| {
+            let (first, last) = note.reachability_of(service)?.checks_answered?;
             let age = |then: Duration| then.saturating_add(self.now.saturating_sub(*at));
             age(first)
                 .min(own.silent_since?)
@@ -233,18 +237,18 @@ impl Assessor {
         self.notes
             .values()
             .filter_map(overlap)
-            .any(|overlap| overlap >= PROOF)
+            .any(|overlap| overlap >= OUTAGE_PROOF_TIME)
     }
 
-    fn follow_configuration(&mut self) {
+    fn update_configuration(&mut self) {
         let (now, view) = (self.now, &self.view);
         self.filters
-            .retain(|_, used| !view.is_reloaded && now < *used + RECOVERY);
+            .retain(|_, used| !view.is_reloaded && now < *used + RECOVERY_TIME);
         self.filters
             .extend(view.missing_filters.iter().map(|name| (name.clone(), now)));
         self.had_radius |= view.has_radius;
         let without = Vec::from_iter(
-            self.serving()
+            self.serving_member_reports()
                 .filter(|(_, note)| !note.has_radius)
                 .map(|(node, _)| node),
         );
@@ -260,39 +264,45 @@ impl Assessor {
         let can_authenticate = self.view.has_radius || (self.had_radius && self.view.has_local_users);
         !can_authenticate
             && self
-                .serving()
+                .serving_member_reports()
                 .any(|(node, note)| note.has_radius && is_unexpected(node))
     }
 
-    fn lacks(&self) -> BTreeSet<Lack> {
-        let filters = self.filters.keys().cloned().map(|name| Lack::Filter { name });
+    fn deficiencies(&self) -> BTreeSet<Deficiency> {
+        let filters = self
+            .filters
+            .keys()
+            .cloned()
+            .map(|name| Deficiency::Filter { name });
         let replies = self
             .outages
             .keys()
             .cloned()
             .map(|Service { group, purpose }| match purpose {
-                Purpose::Access => Lack::AccessReplies { group },
-                Purpose::Accounting => Lack::AccountingReplies { group },
+                Purpose::Access => Deficiency::AccessReplies { group },
+                Purpose::Accounting => Deficiency::AccountingReplies { group },
             });
         let servers = self
             .routes
             .held
             .iter()
             .cloned()
-            .map(|group| Lack::AccountingServers { group });
+            .map(|group| Deficiency::AccountingServers { group });
         filters
             .chain(replies)
             .chain(servers)
-            .chain(self.lacks_radius().then_some(Lack::Radius))
+            .chain(self.lacks_radius().then_some(Deficiency::Radius))
             .collect()
     }
 
     fn decide_fitness(&mut self) {
         let now = self.now;
         self.outranked_since = self
-            .is_outranked(Lack::affects_tunnels)
+            .is_outranked(Deficiency::affects_tunnels)
             .then(|| self.outranked_since.unwrap_or(now));
-        self.own.is_unfit = self.outranked_since.is_some_and(|since| now >= since + SETTLE);
+        self.own.is_unfit = self
+            .outranked_since
+            .is_some_and(|since| now >= since + SETTLE_TIME);
         if self.own.is_unfit {
             self.last_unfit = Some(now);
         }
@@ -303,31 +313,31 @@ impl Assessor {
 
     /// Returns whether a healthy member has a strict subset of this node's deficiencies, among those that
     /// `matters` selects.
-    fn is_outranked(&self, matters: fn(&Lack) -> bool) -> bool {
+    fn is_outranked(&self, matters: fn(&Deficiency) -> bool) -> bool {
         let own = || self.own.lacks.iter().filter(|lack| matters(lack));
         let mut healthy = self.view.peers.iter().filter(|(_, peer)| peer.is_healthy);
-        healthy.any(|(node, peer)| match self.note_of(*node) {
+        healthy.any(|(node, peer)| match self.report_of(*node) {
             Some(note) => {
                 let mut theirs = note.lacks.iter().filter(|lack| matters(lack));
-                theirs.all(|lack| self.own.lacks.contains(lack)) && own().any(|lack| note.has(lack))
+                theirs.all(|lack| self.own.lacks.contains(lack)) && own().any(|lack| note.can_provide(lack))
             }
             // The previous release reports nothing, but its configuration has served these sessions so far.
             None => {
                 peer.is_older
                     && own().any(|lack| match lack {
-                        Lack::Filter { .. } => peer.may_have_other_filters,
-                        other => matches!(other, Lack::AccountingServers { .. }),
+                        Deficiency::Filter { .. } => peer.may_have_other_filters,
+                        other => matches!(other, Deficiency::AccountingServers { .. }),
                     })
             }
         })
     }
 
-    fn describe_radius(&mut self) {
+    fn update_radius_report(&mut self) {
         let all = || self.view.reach.iter();
         let accounting = all().filter(|(service, _)| service.purpose == Purpose::Accounting);
         self.own.accounts = accounting.map(|(service, _)| service.group.clone()).collect();
         self.own.has_radius = self.view.has_radius;
-        let can_compare = self.serving().next().is_some();
+        let can_compare = self.serving_member_reports().next().is_some();
         let doubted = all().filter(|(service, reach)| {
             (reach.is_suspect && can_compare) || self.outages.contains_key(service)
         });
@@ -340,8 +350,8 @@ impl Assessor {
     }
 }
 
-impl Note {
-    fn reach_of(&self, service: &Service) -> Option<&Reach> {
+impl FitnessReport {
+    fn reachability_of(&self, service: &Service) -> Option<&ServiceReachability> {
         self.reach
             .iter()
             .find(|(of, _)| of == service)
@@ -350,14 +360,14 @@ impl Note {
 
     /// Returns whether the sender has what another node is missing. Not reporting the deficiency is not
     /// enough, because the sender may simply not need the resource.
-    fn has(&self, lack: &Lack) -> bool {
+    fn can_provide(&self, lack: &Deficiency) -> bool {
         !self.lacks.contains(lack)
             && match lack {
-                Lack::Radius | Lack::AccessReplies { .. } => self.has_radius,
-                Lack::AccountingReplies { group } | Lack::AccountingServers { group } => {
+                Deficiency::Radius | Deficiency::AccessReplies { .. } => self.has_radius,
+                Deficiency::AccountingReplies { group } | Deficiency::AccountingServers { group } => {
                     self.accounts.contains(group)
                 }
-                Lack::Filter { .. } | Lack::Unknown => true,
+                Deficiency::Filter { .. } | Deficiency::Unknown => true,
             }
     }
 }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 /// Something that a node needs for its work and does not have.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
-pub enum Lack {
+pub enum Deficiency {
     /// A filter that sessions use is not configured.
     Filter { name: String },
     /// No RADIUS server for logins is configured.
@@ -26,7 +26,7 @@ pub enum Lack {
     Unknown,
 }
 
-impl Lack {
+impl Deficiency {
     /// The warning codes for a node's own deficiencies.
     pub const CODES: [Code; 3] = [Code::FilterMissing, Code::RadiusMissing, Code::RadiusUnreachable];
 

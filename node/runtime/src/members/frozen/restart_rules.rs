@@ -10,23 +10,24 @@ use holdfast_cluster::NodeId;
 use holdfast_cluster::ways::Extent;
 use serde::{Deserialize, Serialize};
 
-/// A frozen member exits once a running member has forwarded for this long. That member may be about to hit the same fault.
+/// A frozen member exits once a running member has forwarded for this long. That member may be about to hit
+/// the same fault.
 const EXIT_AFTER: Duration = Duration::from_secs(10);
 /// A frozen member may be restarted once a running member has forwarded for this long. By then the routers
 /// have the running member's routes.
-const TURN_AFTER: Duration = Duration::from_secs(3);
+const RESTART_AFTER: Duration = Duration::from_secs(3);
 /// A restart request is announced for this long before it is granted, so that members see each other's
 /// concurrent requests.
-const NOTICE: Duration = Duration::from_secs(3);
+const ANNOUNCE_TIME: Duration = Duration::from_secs(3);
 /// A restart request that is not repeated, or a permission that is not used, expires after this long.
-const LAPSE: Duration = Duration::from_secs(15);
+const REQUEST_LIFETIME: Duration = Duration::from_secs(15);
 /// How long to wait for a stopped frozen member to return. It is shorter than the Helm chart's wait for
 /// permission to restart.
-const RESTART: Duration = Duration::from_secs(60);
+const RESTART_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How well a member forwards. Better ranks compare as greater.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Rank {
+pub enum ForwardingRank {
     /// The member is starting or isolated, or is a witness.
     #[default]
     NotForwarding,
@@ -40,7 +41,7 @@ pub enum Rank {
 
 /// Whether a frozen member is about to be restarted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Turn {
+pub enum RestartTurn {
     #[default]
     NotWanted,
     Wanted,
@@ -49,29 +50,29 @@ pub enum Turn {
 
 /// The state of another member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Other {
+pub enum OtherMember {
     /// The member is down, unreachable, stopping or still loading its table.
     Absent,
-    Frozen(Rank, Turn),
+    Frozen(ForwardingRank, RestartTurn),
     /// The member's session table is running.
-    Running(Rank),
+    Running(ForwardingRank),
 }
 
 /// The cluster as a frozen member sees it.
 #[derive(Clone, Debug)]
-pub struct View {
+pub struct FrozenView {
     pub me: NodeId,
-    pub rank: Rank,
+    pub rank: ForwardingRank,
     /// Whether this member's isolation limit has expired.
     pub is_isolated: bool,
     /// All other members together are not a quorum, as in a pair.
     pub is_in_every_quorum: bool,
-    pub others: BTreeMap<NodeId, Other>,
+    pub others: BTreeMap<NodeId, OtherMember>,
 }
 
 /// Why a frozen member exits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Exit {
+pub enum ExitReason {
     /// The isolation limit has expired, so the member must stop forwarding.
     Isolated,
     /// Another member forwards, and a restart may repair this one.
@@ -80,41 +81,42 @@ pub enum Exit {
 
 /// The state machine that decides when a frozen member exits or may be restarted.
 #[derive(Debug, Default)]
-pub struct Freeze {
-    view: Option<View>,
+pub struct FreezeState {
+    view: Option<FrozenView>,
     /// Since when a running member has forwarded at least as well as this one.
     replaced_since: Option<Duration>,
     /// When each other member was last seen frozen.
     seen_frozen: BTreeMap<NodeId, Duration>,
-    turn: Turn,
+    turn: RestartTurn,
     first_asked: Duration,
     last_asked: Duration,
 }
 
-impl Freeze {
+impl FreezeState {
     /// Updates the view of the cluster. Returns a reason if this member must exit.
-    pub fn handle_view(&mut self, now: Duration, view: View) -> Option<Exit> {
-        let needed = view.rank.max(Rank::Impaired);
-        let replaces = |other: &Other| matches!(other, Other::Running(rank) if *rank >= needed);
+    pub fn handle_view(&mut self, now: Duration, view: FrozenView) -> Option<ExitReason> {
+        let needed = view.rank.max(ForwardingRank::Impaired);
+        let replaces = |other: &OtherMember| matches!(other, OtherMember::Running(rank) if *rank >= needed);
         let is_replaced = view.others.values().any(replaces);
         self.replaced_since = is_replaced.then(|| self.replaced_since.unwrap_or(now));
         let frozen = view
             .others
             .iter()
-            .filter(|(_, other)| matches!(other, Other::Frozen(..)));
+            .filter(|(_, other)| matches!(other, OtherMember::Frozen(..)));
         self.seen_frozen.extend(frozen.map(|(node, _)| (*node, now)));
-        if now >= self.last_asked + LAPSE {
-            self.turn = Turn::NotWanted;
+        if now >= self.last_asked + REQUEST_LIFETIME {
+            self.turn = RestartTurn::NotWanted;
         }
         if self.view.insert(view).is_isolated {
-            return Some(Exit::Isolated);
+            return Some(ExitReason::Isolated);
         }
         // A requested stop must not turn into a failure.
-        (self.turn == Turn::NotWanted && self.is_replaced_for(EXIT_AFTER, now)).then_some(Exit::Replaced)
+        (self.turn == RestartTurn::NotWanted && self.is_replaced_for(EXIT_AFTER, now))
+            .then_some(ExitReason::Replaced)
     }
 
     /// Returns the state of this member's restart request, for its reports.
-    pub fn turn(&self) -> Turn {
+    pub fn turn(&self) -> RestartTurn {
         self.turn
     }
 
@@ -122,22 +124,25 @@ impl Freeze {
     ///
     /// # Errors
     /// The member must wait. The text gives the reason.
-    pub fn take_turn(&mut self, now: Duration) -> Result<(), String> {
+    pub fn request_restart(&mut self, now: Duration) -> Result<(), String> {
         self.last_asked = now;
         match self.turn {
-            Turn::Taken => return Ok(()),
-            Turn::NotWanted => (self.turn, self.first_asked) = (Turn::Wanted, now),
-            Turn::Wanted => {}
+            RestartTurn::Taken => return Ok(()),
+            RestartTurn::NotWanted => (self.turn, self.first_asked) = (RestartTurn::Wanted, now),
+            RestartTurn::Wanted => {}
         }
-        if !self.is_replaced_for(TURN_AFTER, now) {
-            let view = self.view.as_ref().filter(|_| now >= self.first_asked + NOTICE);
+        if !self.is_replaced_for(RESTART_AFTER, now) {
+            let view = self
+                .view
+                .as_ref()
+                .filter(|_| now >= self.first_asked + ANNOUNCE_TIME);
             let view = view.ok_or(
                 "this node is frozen, and is agreeing on the order of restarts with the other members",
             )?;
             self.check_order(now, view)?;
             view.check_forwarding()?;
         }
-        self.turn = Turn::Taken;
+        self.turn = RestartTurn::Taken;
         Ok(())
     }
 
@@ -147,12 +152,15 @@ impl Freeze {
 
     /// Checks that no other member restarts first. Members restart one at a time, and the one that forwards
     /// best restarts last.
-    fn check_order(&self, now: Duration, view: &View) -> Result<(), String> {
-        let goes_first = |node: NodeId, other: Other| match other {
-            Other::Frozen(_, Turn::Taken) => true,
-            Other::Frozen(rank, Turn::Wanted) => (rank, node) < (view.rank, view.me),
-            Other::Absent => self.seen_frozen.get(&node).is_some_and(|at| now < *at + RESTART),
-            Other::Frozen(_, Turn::NotWanted) | Other::Running(_) => false,
+    fn check_order(&self, now: Duration, view: &FrozenView) -> Result<(), String> {
+        let goes_first = |node: NodeId, other: OtherMember| match other {
+            OtherMember::Frozen(_, RestartTurn::Taken) => true,
+            OtherMember::Frozen(rank, RestartTurn::Wanted) => (rank, node) < (view.rank, view.me),
+            OtherMember::Absent => self
+                .seen_frozen
+                .get(&node)
+                .is_some_and(|at| now < *at + RESTART_TIMEOUT),
+            OtherMember::Frozen(_, RestartTurn::NotWanted) | OtherMember::Running(_) => false,
         };
         match view
             .others
@@ -167,14 +175,15 @@ impl Freeze {
     }
 }
 
-impl View {
+impl FrozenView {
     fn check_forwarding(&self) -> Result<(), String> {
         let others = || self.others.values();
         let has_stand_in =
-            others().any(|other| matches!(other, Other::Frozen(rank, _) if *rank >= self.rank));
+            others().any(|other| matches!(other, OtherMember::Frozen(rank, _) if *rank >= self.rank));
         // If the quorum needs this member, the others cannot start forwarding, however long it waits.
-        let is_awaited = self.is_in_every_quorum && others().all(|other| matches!(other, Other::Running(_)));
-        if has_stand_in || is_awaited || self.rank == Rank::NotForwarding {
+        let is_awaited =
+            self.is_in_every_quorum && others().all(|other| matches!(other, OtherMember::Running(_)));
+        if has_stand_in || is_awaited || self.rank == ForwardingRank::NotForwarding {
             return Ok(());
         }
         Err("this node is frozen, and no other member could forward its traffic; restart the other members with a \
@@ -183,7 +192,7 @@ impl View {
     }
 }
 
-impl From<Extent> for Rank {
+impl From<Extent> for ForwardingRank {
     fn from(extent: Extent) -> Self {
         match extent {
             Extent::Nothing => Self::Impaired,
@@ -197,22 +206,22 @@ impl From<Extent> for Rank {
 mod tests {
     use super::*;
 
-    const FROZEN: Other = Other::Frozen(Rank::Full, Turn::NotWanted);
-    const STARTING: Other = Other::Running(Rank::NotForwarding);
-    const SERVING: Other = Other::Running(Rank::Full);
+    const FROZEN: OtherMember = OtherMember::Frozen(ForwardingRank::Full, RestartTurn::NotWanted);
+    const STARTING: OtherMember = OtherMember::Running(ForwardingRank::NotForwarding);
+    const SERVING: OtherMember = OtherMember::Running(ForwardingRank::Full);
 
     fn at(second: u64) -> Duration {
         Duration::from_secs(1_000 + second)
     }
 
     /// How the frozen member `all[me]` sees the cluster.
-    fn view(me: usize, all: &[Other]) -> View {
+    fn view(me: usize, all: &[OtherMember]) -> FrozenView {
         let id = |index| NodeId::new(index as u64 + 1);
         let mut others: BTreeMap<_, _> = (0..).map(id).zip(all.iter().copied()).collect();
-        let Some(Other::Frozen(rank, _)) = others.remove(&id(me)) else {
+        let Some(OtherMember::Frozen(rank, _)) = others.remove(&id(me)) else {
             panic!("the member is not frozen");
         };
-        View {
+        FrozenView {
             me: id(me),
             rank,
             is_isolated: false,
@@ -223,8 +232,8 @@ mod tests {
 
     /// Returns the second in which the first member exits. `others` gives the other members' states for each
     /// second.
-    fn exits(others: impl Fn(u64) -> [Other; 2]) -> Option<u64> {
-        let mut freeze = Freeze::default();
+    fn exit_time(others: impl Fn(u64) -> [OtherMember; 2]) -> Option<u64> {
+        let mut freeze = FreezeState::default();
         (0..600).find(|second| {
             let [two, three] = others(*second);
             freeze
@@ -234,28 +243,28 @@ mod tests {
     }
 
     /// Returns the second in which the first member may restart, if all members were frozen at first.
-    fn gets_turn(all: &[Other]) -> Option<u64> {
-        let mut freeze = Freeze::default();
+    fn restart_time(all: &[OtherMember]) -> Option<u64> {
+        let mut freeze = FreezeState::default();
         freeze.handle_view(at(0), view(0, &vec![FROZEN; all.len()]));
         (0..600).find(|second| {
             freeze.handle_view(at(*second), view(0, all));
-            freeze.take_turn(at(*second)).is_ok()
+            freeze.request_restart(at(*second)).is_ok()
         })
     }
 
     #[test]
-    fn it_exits_only_beside_a_running_member_that_forwards_as_well() {
+    fn frozen_member_exits_only_if_a_running_member_forwards_equally_well() {
         let useless = [
-            Other::Absent,
+            OtherMember::Absent,
             FROZEN,
             STARTING,
-            Other::Running(Rank::Impaired),
-            Other::Running(Rank::Partial),
+            OtherMember::Running(ForwardingRank::Impaired),
+            OtherMember::Running(ForwardingRank::Partial),
         ];
         for one in useless {
-            assert_eq!(exits(|_| [one, SERVING]), Some(10));
+            assert_eq!(exit_time(|_| [one, SERVING]), Some(10));
             for other in useless {
-                assert_eq!(exits(|_| [one, other]), None, "{one:?} {other:?}");
+                assert_eq!(exit_time(|_| [one, other]), None, "{one:?} {other:?}");
             }
         }
     }
@@ -263,89 +272,92 @@ mod tests {
     #[test]
     fn a_member_that_keeps_failing_is_no_replacement() {
         assert_eq!(
-            exits(|second| [if second % 10 < 9 { SERVING } else { FROZEN }; 2]),
+            exit_time(|second| [if second % 10 < 9 { SERVING } else { FROZEN }; 2]),
             None
         );
     }
 
     #[test]
-    fn it_exits_at_the_isolation_limit() {
-        let isolated = View {
+    fn frozen_member_exits_at_the_isolation_limit() {
+        let isolated = FrozenView {
             is_isolated: true,
             ..view(0, &[FROZEN; 3])
         };
         assert_eq!(
-            Freeze::default().handle_view(at(0), isolated),
-            Some(Exit::Isolated)
+            FreezeState::default().handle_view(at(0), isolated),
+            Some(ExitReason::Isolated)
         );
     }
 
     #[test]
-    fn the_last_member_that_forwards_gets_no_turn() {
-        let witness = Other::Frozen(Rank::NotForwarding, Turn::NotWanted);
-        for other in [Other::Absent, STARTING, witness] {
-            assert_eq!(gets_turn(&[FROZEN, STARTING, other]), None, "{other:?}");
+    fn last_forwarding_member_may_not_restart() {
+        let witness = OtherMember::Frozen(ForwardingRank::NotForwarding, RestartTurn::NotWanted);
+        for other in [OtherMember::Absent, STARTING, witness] {
+            assert_eq!(restart_time(&[FROZEN, STARTING, other]), None, "{other:?}");
         }
-        assert_eq!(gets_turn(&[FROZEN, STARTING, SERVING]), Some(3));
-        assert_eq!(gets_turn(&[witness, STARTING, STARTING]), Some(3));
+        assert_eq!(restart_time(&[FROZEN, STARTING, SERVING]), Some(3));
+        assert_eq!(restart_time(&[witness, STARTING, STARTING]), Some(3));
     }
 
     #[test]
-    fn a_member_that_does_not_come_back_delays_the_next() {
-        assert_eq!(gets_turn(&[FROZEN, STARTING, FROZEN]), Some(3));
-        assert_eq!(gets_turn(&[FROZEN, Other::Absent, FROZEN]), Some(60));
+    fn member_that_does_not_return_delays_the_next_restart() {
+        assert_eq!(restart_time(&[FROZEN, STARTING, FROZEN]), Some(3));
+        assert_eq!(restart_time(&[FROZEN, OtherMember::Absent, FROZEN]), Some(60));
     }
 
     #[test]
-    fn the_second_of_a_pair_goes_when_the_first_waits_for_it() {
-        assert_eq!(gets_turn(&[FROZEN, Other::Absent]), None);
-        assert_eq!(gets_turn(&[FROZEN, STARTING]), Some(3));
+    fn second_node_of_a_pair_may_restart_once_the_first_is_running() {
+        assert_eq!(restart_time(&[FROZEN, OtherMember::Absent]), None);
+        assert_eq!(restart_time(&[FROZEN, STARTING]), Some(3));
     }
 
     #[test]
-    fn an_abandoned_request_lapses() {
-        let mut freeze = Freeze::default();
-        assert!(freeze.take_turn(at(0)).is_err());
+    fn abandoned_restart_request_expires() {
+        let mut freeze = FreezeState::default();
+        assert!(freeze.request_restart(at(0)).is_err());
         let exit = |second| freeze.handle_view(at(second), view(0, &[FROZEN, SERVING]));
-        assert_eq!([0, 14, 15].map(exit), [None, None, Some(Exit::Replaced)]);
+        assert_eq!([0, 14, 15].map(exit), [None, None, Some(ExitReason::Replaced)]);
     }
 
     /// Reports take a second to arrive, a restart takes five, and restarted members forward once two of them
     /// run.
     #[test]
-    fn whenever_three_members_ask_one_is_away_at_most_and_one_forwards() {
+    fn three_frozen_members_restart_one_at_a_time_and_keep_forwarding() {
         for case in 0..1_000 {
             let asks_from = [case / 100, case / 10 % 10, case % 10];
             let (mut all, mut stopped) = ([FROZEN; 3], [0; 3]);
-            let mut freezes: [Freeze; 3] = Default::default();
+            let mut freezes: [FreezeState; 3] = Default::default();
             for second in 0..60 {
                 let heard = all;
                 let has_quorum = heard
                     .iter()
-                    .filter(|one| matches!(one, Other::Running(_)))
+                    .filter(|one| matches!(one, OtherMember::Running(_)))
                     .count()
                     >= 2;
                 for (me, freeze) in freezes.iter_mut().enumerate() {
                     all[me] = match heard[me] {
-                        Other::Frozen(rank, _) => {
+                        OtherMember::Frozen(rank, _) => {
                             stopped[me] = second;
                             let exits = freeze.handle_view(at(second), view(me, &heard)).is_some();
-                            match exits || second >= asks_from[me] && freeze.take_turn(at(second)).is_ok() {
-                                true => Other::Absent,
-                                false => Other::Frozen(rank, freeze.turn()),
+                            match exits
+                                || second >= asks_from[me] && freeze.request_restart(at(second)).is_ok()
+                            {
+                                true => OtherMember::Absent,
+                                false => OtherMember::Frozen(rank, freeze.turn()),
                             }
                         }
-                        Other::Absent if second >= stopped[me] + 5 => STARTING,
+                        OtherMember::Absent if second >= stopped[me] + 5 => STARTING,
                         STARTING if has_quorum => SERVING,
                         same => same,
                     };
                 }
                 assert!(
-                    all.iter().any(|one| matches!(*one, Other::Frozen(..) | SERVING)),
+                    all.iter()
+                        .any(|one| matches!(*one, OtherMember::Frozen(..) | SERVING)),
                     "{case}"
                 );
                 assert!(
-                    all.iter().filter(|one| **one == Other::Absent).count() <= 1,
+                    all.iter().filter(|one| **one == OtherMember::Absent).count() <= 1,
                     "{case}"
                 );
             }

@@ -6,14 +6,14 @@ use holdfast_cluster::liveness::Health;
 
 /// Groups lost up to this long before the node became sick are attributed to the sickness. One stall can
 /// cause a failover, but only repeated stalls make a node sick.
-const LOST_BEFORE: Duration = Duration::from_secs(60);
+const LOSS_ATTRIBUTION_WINDOW: Duration = Duration::from_secs(60);
 /// A node that becomes sick again within this time after a failback delays the next failback. `BACK_OFF`
 /// holds the minimum and maximum delay.
-const RELAPSE: Duration = Duration::from_secs(3_600);
+const RELAPSE_WINDOW: Duration = Duration::from_secs(3_600);
 const BACK_OFF: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(960));
 
 #[derive(Debug, Default)]
-pub(super) struct Comeback {
+pub(super) struct FailbackState {
     /// When the node last owned groups.
     owned: Option<Duration>,
     /// When the node was last unhealthy. Set when it becomes sick, and cleared when it is healthy and owns
@@ -27,7 +27,7 @@ pub(super) struct Comeback {
     back_off: Option<(Duration, Duration)>,
 }
 
-impl Comeback {
+impl FailbackState {
     pub(super) fn is_due(&mut self, now: Duration, health: Health, owns: bool) -> bool {
         if owns {
             self.owned = Some(now);
@@ -38,22 +38,25 @@ impl Comeback {
             self.is_drained = false;
             let was_emptied = std::mem::take(&mut self.was_emptied);
             if let Some(unwell) = self.unwell.take().filter(|_| was_emptied) {
-                let wait = self.wait(unwell);
+                let wait = self.backoff_delay(unwell);
                 self.back_off = Some((now, (2 * wait).clamp(BACK_OFF.0, BACK_OFF.1)));
             }
         }
-        let has_lost = health.is_sick() && self.owned.is_some_and(|owned| now < owned + LOST_BEFORE);
+        let has_lost = health.is_sick()
+            && self
+                .owned
+                .is_some_and(|owned| now < owned + LOSS_ATTRIBUTION_WINDOW);
         if has_lost || (self.unwell.is_some() && health != Health::Well) {
             self.unwell = Some(now);
         }
-        let has_waited = |unwell| now >= unwell + self.wait(unwell);
+        let has_waited = |unwell| now >= unwell + self.backoff_delay(unwell);
         !self.is_drained && health == Health::Well && self.unwell.is_some_and(has_waited)
     }
 
     /// Returns the backoff delay. Without it, a node that stalls only under load would lose and retake its
     /// groups every minute.
-    fn wait(&self, unwell: Duration) -> Duration {
-        let relapse = self.back_off.filter(|(back, _)| unwell < *back + RELAPSE);
+    fn backoff_delay(&self, unwell: Duration) -> Duration {
+        let relapse = self.back_off.filter(|(back, _)| unwell < *back + RELAPSE_WINDOW);
         relapse.map_or(Duration::ZERO, |(_, wait)| wait)
     }
 }
@@ -68,7 +71,7 @@ mod tests {
     const EMPTY: (Health, bool) = (Well, false);
 
     /// One check per 30 seconds. Returns the checks at which the node asks for its share.
-    fn due(mut comeback: Comeback, checks: &[(Health, bool)]) -> Vec<usize> {
+    fn due(mut comeback: FailbackState, checks: &[(Health, bool)]) -> Vec<usize> {
         let is_due = |at: &usize| {
             let (health, owns) = checks[*at];
             comeback.is_due(Duration::from_secs(30 * *at as u64), health, owns)
@@ -77,8 +80,8 @@ mod tests {
     }
 
     #[test]
-    fn only_groups_that_sickness_has_cost_come_back() {
-        let due = |checks: &[_]| due(Comeback::default(), checks);
+    fn failback_happens_only_for_groups_lost_through_sickness() {
+        let due = |checks: &[_]| due(FailbackState::default(), checks);
         assert_eq!(
             due(&[
                 HEALTHY,
@@ -106,9 +109,9 @@ mod tests {
 
     #[test]
     fn a_node_that_was_drained_while_it_hung_stays_empty() {
-        let drained = Comeback {
+        let drained = FailbackState {
             is_drained: true,
-            ..Comeback::default()
+            ..FailbackState::default()
         };
         assert!(due(drained, &[(Hung, true), (Unsteady, false), EMPTY]).is_empty());
     }
@@ -121,6 +124,6 @@ mod tests {
                 .chain(vec![EMPTY; checks])
         };
         let checks: Vec<_> = [1, 2, 4].into_iter().flat_map(relapse).collect();
-        assert_eq!(due(Comeback::default(), &checks), [2, 6, 12]);
+        assert_eq!(due(FailbackState::default(), &checks), [2, 6, 12]);
     }
 }

@@ -17,13 +17,13 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use super::super::certificate_authority::{Authority, Issued, Validity};
-use super::super::revocation::Revoked;
-use super::super::tls::{Credentials, Expected, Trust};
-use super::super::{Frame, Hello, Identity, Past, PeerEvents, Peers, PeersConfig, PeersHandle};
+use super::super::certificate_authority::{CertificateAuthority, IssuedCertificate, Validity};
+use super::super::revocation::RevocationList;
+use super::super::tls::{Credentials, ExpectedPeer, TrustStore};
+use super::super::{Frame, Hello, Identity, PeerEvents, Peers, PeersConfig, PeersHandle, StoredMembership};
 
 pub const CLUSTER: &str = "c-1";
-const PATIENCE: Duration = Duration::from_secs(10);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A recorded call of [`PeerEvents`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,9 +37,9 @@ pub enum Event {
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Heard(Arc<Mutex<Vec<Event>>>);
+pub struct EventLog(Arc<Mutex<Vec<Event>>>);
 
-impl PeerEvents for Heard {
+impl PeerEvents for EventLog {
     fn on_frame(&self, from: NodeId, frame: Frame) {
         self.push(Event::Frame(from.get(), frame));
     }
@@ -62,7 +62,7 @@ impl PeerEvents for Heard {
     }
 }
 
-impl Heard {
+impl EventLog {
     fn push(&self, event: Event) {
         self.0.lock().expect("no test panics in it").push(event);
     }
@@ -80,13 +80,13 @@ impl Heard {
     }
 }
 
-pub struct Running {
+pub struct RunningMember {
     pub handle: PeersHandle,
-    pub heard: Heard,
+    pub heard: EventLog,
     pub metrics: Arc<Metrics>,
 }
 
-impl Running {
+impl RunningMember {
     /// Returns the members to which this member can send.
     pub fn connected(&self) -> Vec<u64> {
         self.handle.connected().into_iter().map(NodeId::get).collect()
@@ -97,23 +97,23 @@ impl Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for RunningMember {
     fn drop(&mut self) {
         self.handle.stop();
     }
 }
 
-pub struct World {
+pub struct TestCluster {
     folder: TempDir,
-    pub authority: Authority,
+    pub authority: CertificateAuthority,
     pub members: Vec<MemberConfig>,
 }
 
 #[track_caller]
-pub fn wait(what: &str, mut done: impl FnMut() -> bool) {
+pub fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
     let began = Instant::now();
     while !done() {
-        assert!(began.elapsed() < PATIENCE, "waited in vain: {what}");
+        assert!(began.elapsed() < WAIT_TIMEOUT, "waited in vain: {what}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }
@@ -126,7 +126,7 @@ pub fn expired() -> Validity {
     Validity::starting_at(OffsetDateTime::now_utc() - time::Duration::days(4000))
 }
 
-impl World {
+impl TestCluster {
     /// Members 1 to `count`, none running yet.
     pub fn new(count: u8) -> Self {
         let mut random = rand::rng();
@@ -138,7 +138,7 @@ impl World {
         };
         Self {
             folder: tempfile::tempdir().expect("a temporary folder"),
-            authority: Authority::new(CLUSTER, valid()).expect("a CA"),
+            authority: CertificateAuthority::new(CLUSTER, valid()).expect("a CA"),
             members: (1..=count).map(member).collect(),
         }
     }
@@ -160,7 +160,12 @@ impl World {
         self.cluster_with(node, &self.authority.issued(), &issued)
     }
 
-    pub fn cluster_with(&self, node: u64, ca: &Issued, issued: &Issued) -> ClusterConfig {
+    pub fn cluster_with(
+        &self,
+        node: u64,
+        ca: &IssuedCertificate,
+        issued: &IssuedCertificate,
+    ) -> ClusterConfig {
         let path = |name: &str| self.folder.path().join(format!("{node}-{name}"));
         let config = ClusterConfig {
             id: CLUSTER.to_owned(),
@@ -181,7 +186,7 @@ impl World {
     }
 
     /// Starts a member with the boot ID `boot`.
-    pub fn start(&self, node: u64, boot: u64) -> Running {
+    pub fn start(&self, node: u64, boot: u64) -> RunningMember {
         let metrics = Arc::new(Metrics::default());
         let config = PeersConfig {
             node: NodeId::new(node),
@@ -191,9 +196,9 @@ impl World {
             metrics: metrics.clone(),
             revoked: self.folder.path().join(format!("{node}-revoked")),
         };
-        let heard = Heard::default();
+        let heard = EventLog::default();
         let handle = Peers::start(config, heard.clone()).expect("started");
-        Running {
+        RunningMember {
             handle,
             heard,
             metrics,
@@ -201,13 +206,13 @@ impl World {
     }
 
     /// Starts all members with boot ID 1, and waits until they are fully connected.
-    pub fn start_all(&self) -> Vec<Running> {
+    pub fn start_all(&self) -> Vec<RunningMember> {
         let running: Vec<_> = self
             .members
             .iter()
             .map(|member| self.start(member.id.get(), 1))
             .collect();
-        wait("all connected", || {
+        wait_until("all connected", || {
             running.iter().all(|node| {
                 let status = node.handle.status();
                 node.connected().len() + 1 == self.members.len() && status.iter().all(|peer| peer.heard)
@@ -217,29 +222,32 @@ impl World {
     }
 
     /// Returns credentials that trust this cluster's CA and present `issued`.
-    pub fn showing(&self, issued: &Issued) -> Credentials {
+    pub fn credentials_with(&self, issued: &IssuedCertificate) -> Credentials {
         let ca = CertificateDer::from_pem_slice(self.authority.issued().certificate.as_bytes()).expect("PEM");
         let anchor = webpki::anchor_from_trusted_cert(&ca).expect("a CA").to_owned();
         Credentials {
-            trust: Arc::new(Trust::new(vec![anchor])),
+            trust: Arc::new(TrustStore::new(vec![anchor])),
             chain: vec![CertificateDer::from_pem_slice(issued.certificate.as_bytes()).expect("PEM")],
             key: PrivateKeyDer::from_pem_slice(issued.key.as_bytes()).expect("PEM"),
         }
     }
 
-    fn none_revoked(&self) -> Arc<Revoked> {
-        Arc::new(Revoked::open(self.folder.path().join("none")).expect("there is no such file"))
+    fn none_revoked(&self) -> Arc<RevocationList> {
+        Arc::new(RevocationList::open(self.folder.path().join("none")).expect("there is no such file"))
     }
 
     /// Connects to member 1 from the address of member `from`, and presents `issued`.
-    pub async fn dial(&self, from: u64, issued: &Issued) -> io::Result<TlsStream<TcpStream>> {
-        let expected = Expected {
+    pub async fn dial(&self, from: u64, issued: &IssuedCertificate) -> io::Result<TlsStream<TcpStream>> {
+        let expected = ExpectedPeer {
             own: identity(99),
             members: NodeId::each([1]),
             dialled: Some(NodeId::new(1)),
             revoked: self.none_revoked(),
         };
-        let config = self.showing(issued).dialler(expected).expect("a configuration");
+        let config = self
+            .credentials_with(issued)
+            .client_config(expected)
+            .expect("a configuration");
         let socket = TcpSocket::new_v4()?;
         socket.bind((self.address(from).ip(), 0).into())?;
         let tcp = socket.connect(self.address(1)).await?;
@@ -248,15 +256,15 @@ impl World {
     }
 
     /// Returns a TLS acceptor with which a test plays a member.
-    pub fn acceptor(&self, issued: &Issued) -> TlsAcceptor {
-        let expected = Expected {
+    pub fn acceptor(&self, issued: &IssuedCertificate) -> TlsAcceptor {
+        let expected = ExpectedPeer {
             own: identity(99),
             members: self.members.iter().map(|member| member.id).collect(),
             dialled: None,
             revoked: self.none_revoked(),
         };
-        self.showing(issued)
-            .acceptor(expected)
+        self.credentials_with(issued)
+            .server_config(expected)
             .expect("a configuration")
             .into()
     }
@@ -279,7 +287,7 @@ pub fn hello(node: u64, boot: u64) -> Hello {
         configuration: vec![1, 2, 3],
         boot,
         lineage: holdfast_cluster::replica::Lineage::default(),
-        past: Past::default(),
+        past: StoredMembership::default(),
     }
 }
 

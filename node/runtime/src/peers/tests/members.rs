@@ -5,16 +5,16 @@ use holdfast_config::MemberAddress;
 use holdfast_telemetry::metrics::{Counter, Limit};
 use tokio::net::TcpListener;
 
-use super::fixture::{Event, World, hello, identity, runtime, valid, wait};
+use super::fixture::{Event, TestCluster, hello, identity, runtime, valid, wait_until};
 use crate::peers::limits::{
-    DATAGRAM_OCTETS_MAX, FRAME_OCTETS_MAX, LONG_OCTETS_MIN, PASSED_OCTETS_MAX, QUEUE_OCTETS_MAX,
+    ANCHORED_QUEUE_BYTES_MAX, DATAGRAM_OCTETS_MAX, FRAME_OCTETS_MAX, LONG_OCTETS_MIN, QUEUE_OCTETS_MAX,
     RAFT_OCTETS_MAX,
 };
 use crate::peers::stream::{read_hello, write_hello};
-use crate::peers::{Frame, Passed, Relay};
+use crate::peers::{AnchoredPacket, Frame, Relay};
 
-fn passed(octets: usize) -> Frame {
-    Frame::Passed(Passed {
+fn anchored_packet(octets: usize) -> Frame {
+    Frame::Passed(AnchoredPacket {
         tunnel: 0x0102,
         packet: vec![0x45; octets],
     })
@@ -32,8 +32,8 @@ fn relay() -> Frame {
 }
 
 #[test]
-fn frames_and_datagrams_go_both_ways_and_frames_in_order() {
-    let world = World::new(2);
+fn frames_arrive_in_order_and_datagrams_arrive_in_both_directions() {
+    let world = TestCluster::new(2);
     let nodes = world.start_all();
     for (here, there) in [(0, 1), (1, 0)] {
         let (me, you) = (here as u64 + 1, there as u64 + 1);
@@ -41,7 +41,7 @@ fn frames_and_datagrams_go_both_ways_and_frames_in_order() {
             relay(),
             Frame::Order(vec![1]),
             Frame::Counters(Vec::new()),
-            passed(1),
+            anchored_packet(1),
         ];
         expected.extend((0..500_u32).map(|n| Frame::Raft(n.to_be_bytes().repeat(n as usize))));
         expected.push(Frame::Raft(vec![9; LONG_OCTETS_MIN]));
@@ -54,7 +54,7 @@ fn frames_and_datagrams_go_both_ways_and_frames_in_order() {
                 .send_datagram(NodeId::new(you), vec![5; DATAGRAM_OCTETS_MAX])
         );
         let datagram = Event::Datagram(me, vec![5; DATAGRAM_OCTETS_MAX]);
-        wait("the last", || {
+        wait_until("the last", || {
             nodes[there].heard.has(&datagram)
                 && nodes[there].count(Counter::PeersFramesReceived) == expected.len() as u64
         });
@@ -67,22 +67,22 @@ fn frames_and_datagrams_go_both_ways_and_frames_in_order() {
                 _ => None,
             });
         assert!(frames.eq(expected.into_iter().map(|frame| (me, frame))));
-        wait("the queue is empty", || {
+        wait_until("the queue is empty", || {
             nodes[here].handle.status()[0].queued_octets == 0
         });
     }
 }
 
 #[test]
-fn what_is_too_long_or_for_nobody_is_not_sent() {
-    let world = World::new(2);
+fn oversized_frames_and_frames_for_unconnected_nodes_are_dropped() {
+    let world = TestCluster::new(2);
     let node = world.start(1, 1);
     assert!(!node.handle.send(NodeId::new(2), Frame::Order(vec![1])));
     assert!(!node.handle.send(NodeId::new(3), Frame::Order(vec![1])));
     assert!(!node.handle.send_datagram(NodeId::new(2), vec![1]));
     assert_eq!(node.count(Counter::PeersFramesUnreachable), 2);
     let _other = world.start(2, 1);
-    wait("connected", || node.connected() == [2]);
+    wait_until("connected", || node.connected() == [2]);
     assert!(
         !node
             .handle
@@ -105,7 +105,7 @@ fn what_is_too_long_or_for_nobody_is_not_sent() {
 /// A short message that is sent after a snapshot arrives before it.
 #[test]
 fn a_long_message_does_not_keep_short_ones_waiting() {
-    let world = World::new(2);
+    let world = TestCluster::new(2);
     let nodes = world.start_all();
     let long = Frame::Raft((0..100_000_000_u32).map(|n| (n >> 8) as u8).collect());
     let short = Frame::Raft(vec![1]);
@@ -113,7 +113,7 @@ fn a_long_message_does_not_keep_short_ones_waiting() {
     let (sent, another, sent_short) = (long.clone(), long.clone(), short.clone());
     let taken = [sent, another, sent_short].map(|frame| nodes[0].handle.send(NodeId::new(2), frame));
     assert_eq!(taken, [true, false, true], "one long message at a time");
-    wait("both", || nodes[1].count(Counter::PeersFramesReceived) == 2);
+    wait_until("both", || nodes[1].count(Counter::PeersFramesReceived) == 2);
     let [first, second] = <[Event; 2]>::try_from(
         nodes[1]
             .heard
@@ -127,27 +127,27 @@ fn a_long_message_does_not_keep_short_ones_waiting() {
 }
 
 #[test]
-fn one_of_three_dies_and_comes_back() {
-    let world = World::new(3);
+fn member_is_reported_down_and_reconnects_after_a_restart() {
+    let world = TestCluster::new(3);
     let mut nodes = world.start_all();
     for node in &nodes {
         node.heard.clear();
     }
     drop(nodes.pop());
     for node in &nodes {
-        wait("refused", || node.heard.has(&Event::Down(3, true)));
+        wait_until("refused", || node.heard.has(&Event::Down(3, true)));
         assert!(node.heard.has(&Event::Down(3, false)));
     }
     assert_eq!(nodes[0].connected(), [2]);
     assert!(nodes[0].handle.status()[1].last_error.is_some());
     let third = world.start(3, 2);
     for node in &nodes {
-        wait("up again", || node.heard.has(&Event::Up(3, 2)));
+        wait_until("up again", || node.heard.has(&Event::Up(3, 2)));
     }
-    wait("up there", || third.connected() == [1, 2]);
+    wait_until("up there", || third.connected() == [1, 2]);
     assert!(nodes[0].handle.send(NodeId::new(3), Frame::Order(vec![3])));
     assert!(nodes[0].handle.send_datagram(NodeId::new(3), vec![3]));
-    wait("frame and datagram", || {
+    wait_until("frame and datagram", || {
         third.heard.has(&Event::Frame(1, Frame::Order(vec![3])))
             && third.heard.has(&Event::Datagram(1, vec![3]))
     });
@@ -163,8 +163,8 @@ fn one_of_three_dies_and_comes_back() {
 
 /// The third member's process has stopped reading. Only its own send queue fills up.
 #[test]
-fn a_peer_that_does_not_read_is_bounded_and_dropped() {
-    let world = World::new(3);
+fn stalled_peer_has_a_bounded_queue_and_is_disconnected() {
+    let world = TestCluster::new(3);
     let issued = world
         .authority
         .issue(NodeId::new(3), valid())
@@ -187,16 +187,16 @@ fn a_peer_that_does_not_read_is_bounded_and_dropped() {
             return (listener, tls);
         }
     });
-    wait("up", || first.connected() == [2, 3]);
+    wait_until("up", || first.connected() == [2, 3]);
     let mut packets = 0;
-    while first.handle.send(NodeId::new(3), passed(60_000)) {
+    while first.handle.send(NodeId::new(3), anchored_packet(60_000)) {
         packets += 1;
         assert!(
             packets < 2_000,
             "packets of subscribers have no bound of their own"
         );
     }
-    assert!(first.handle.status()[1].queued_octets <= PASSED_OCTETS_MAX);
+    assert!(first.handle.status()[1].queued_octets <= ANCHORED_QUEUE_BYTES_MAX);
     assert!(first.metrics.hits(Limit::PeerPassed) > 0 && first.metrics.hits(Limit::PeerQueue) == 0);
     let frame = || Frame::Raft(vec![0; 1_000_000]);
     let mut sent = 0;
@@ -207,17 +207,17 @@ fn a_peer_that_does_not_read_is_bounded_and_dropped() {
     assert!(first.handle.status()[1].queued_octets <= QUEUE_OCTETS_MAX);
     assert!(first.count(Counter::PeersFramesDropped) > 0 && first.metrics.hits(Limit::PeerQueue) > 0);
     assert!(first.handle.send(NodeId::new(2), Frame::Order(vec![1])));
-    wait("the other hears", || {
+    wait_until("the other hears", || {
         second.heard.has(&Event::Frame(1, Frame::Order(vec![1])))
     });
-    wait("dropped", || first.heard.has(&Event::Down(3, false)));
+    wait_until("dropped", || first.heard.has(&Event::Down(3, false)));
     assert!(!first.heard.has(&Event::Down(3, true)), "it still listens");
     drop(stalled);
 }
 
 #[test]
-fn members_come_go_and_move_while_the_others_run() {
-    let mut world = World::new(3);
+fn members_can_be_added_removed_and_readdressed_at_run_time() {
+    let mut world = TestCluster::new(3);
     let newcomer = world.members[2].clone();
     world.members.pop();
     let nodes = world.start_all();
@@ -227,14 +227,14 @@ fn members_come_go_and_move_while_the_others_run() {
         nodes.iter().for_each(|node| node.handle.set_members(members));
     };
     told(&world.members);
-    wait("the third has come", || {
+    wait_until("the third has come", || {
         let status = nodes.iter().flat_map(|node| node.handle.status());
         third.connected() == [1, 2]
             && status
                 .into_iter()
                 .all(|peer| peer.heard && peer.connected.is_some())
     });
-    let boot = |node: &super::fixture::Running| node.handle.status()[0].connected;
+    let boot = |node: &super::fixture::RunningMember| node.handle.status()[0].connected;
     let before = boot(&nodes[0]);
     // The new address of member 2 affects neither its established connection nor its datagrams.
     let mut moved = world.members.clone();
@@ -242,29 +242,29 @@ fn members_come_go_and_move_while_the_others_run() {
     nodes[0].handle.set_members(&moved);
     assert_eq!(nodes[0].handle.status()[0].member, moved[1]);
     assert!(nodes[0].handle.send_datagram(NodeId::new(2), vec![7]));
-    wait("the datagram", || {
+    wait_until("the datagram", || {
         nodes[1].heard.has(&Event::Datagram(1, vec![7]))
     });
     assert!(boot(&nodes[0]) >= before && before.is_some());
     told(&world.members[..2]);
-    wait("the third is gone", || {
+    wait_until("the third is gone", || {
         third.connected().is_empty()
             && third.handle.status().iter().all(|peer| !peer.heard)
             && nodes.iter().all(|node| node.count(Counter::PeersLost) == 1)
     });
     assert_eq!((nodes[0].connected(), nodes[1].connected()), (vec![2], vec![1]));
     assert!(!nodes[0].handle.send(NodeId::new(3), Frame::Order(vec![1])));
-    wait("the third is a stranger", || {
+    wait_until("the third is a stranger", || {
         nodes[0].count(Counter::PeersRefusedNode) > 0
     });
     // A removed member can be added again.
     told(&world.members);
-    wait("the third is back", || third.connected() == [1, 2]);
+    wait_until("the third is back", || third.connected() == [1, 2]);
 }
 
 #[test]
-fn a_member_with_a_name_is_found_where_the_name_leads() {
-    let mut world = World::new(2);
+fn member_with_a_dns_name_is_resolved_and_connected() {
+    let mut world = TestCluster::new(2);
     let free = std::net::TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
     let address = free.expect("a free port");
     world.members[1].address = MemberAddress::At(address);
@@ -274,7 +274,7 @@ fn a_member_with_a_name_is_found_where_the_name_leads() {
         port: address.port(),
     };
     let first = world.start(1, 1);
-    wait("both know each other", || {
+    wait_until("both know each other", || {
         first.connected() == [2] && second.connected() == [1] && first.handle.status()[0].heard
     });
     assert_eq!(first.handle.addresses(), [(NodeId::new(2), address.ip())]);

@@ -8,9 +8,11 @@ use holdfast_cluster::NodeId;
 use holdfast_telemetry::metrics::Counter;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::fixture::{CLUSTER, Event, Running, World, expired, hello, runtime, valid, wait};
-use crate::peers::certificate_authority::{Authority, Issued};
-use crate::peers::datagram::{Key, Sealer};
+use super::fixture::{
+    CLUSTER, Event, RunningMember, TestCluster, expired, hello, runtime, valid, wait_until,
+};
+use crate::peers::certificate_authority::{CertificateAuthority, IssuedCertificate};
+use crate::peers::datagram::{Encryptor, Key};
 use crate::peers::frame::encode_hello;
 use crate::peers::limits::{HANDSHAKES_MAX, RAFT_FRAME_OCTETS_MAX};
 use crate::peers::revocation::Revocation;
@@ -20,9 +22,9 @@ use crate::peers::{Frame, credentials};
 
 /// Starts and connects members 1 and 2. Member 3 never runs, and the tests connect from its address.
 #[track_caller]
-fn first_two(world: &World) -> [Running; 2] {
+fn start_first_two(world: &TestCluster) -> [RunningMember; 2] {
     let nodes = [world.start(1, 1), world.start(2, 1)];
-    wait("connected", || {
+    wait_until("connected", || {
         nodes[0].connected() == [2] && nodes[1].connected() == [1]
     });
     nodes
@@ -30,12 +32,12 @@ fn first_two(world: &World) -> [Running; 2] {
 
 /// Asserts that members 1 and 2 still exchange frames and were never disconnected.
 #[track_caller]
-fn undisturbed(nodes: &[Running], mark: u8) {
+fn assert_still_connected(nodes: &[RunningMember], mark: u8) {
     for (here, to) in [(0, 2), (1, 1)] {
         assert!(nodes[here].handle.send(NodeId::new(to), Frame::Order(vec![mark])));
     }
     for (there, from) in [(1, 1), (0, 2)] {
-        wait("the other member", || {
+        wait_until("the other member", || {
             nodes[there]
                 .heard
                 .has(&Event::Frame(from, Frame::Order(vec![mark])))
@@ -53,7 +55,13 @@ fn undisturbed(nodes: &[Running], mark: u8) {
 /// Connects with the certificate and a Hello from `node`. Asserts that the connection is rejected and counted
 /// in `counter`.
 #[track_caller]
-fn refused(world: &World, first: &Running, node: u64, issued: &Issued, counter: Counter) {
+fn assert_rejected(
+    world: &TestCluster,
+    first: &RunningMember,
+    node: u64,
+    issued: &IssuedCertificate,
+    counter: Counter,
+) {
     let before = first.count(counter);
     let answered = runtime().block_on(async {
         let Ok(mut tls) = world.dial(3, issued).await else {
@@ -65,18 +73,19 @@ fn refused(world: &World, first: &Running, node: u64, issued: &Issued, counter: 
         matches!(tls.read(&mut octet).await, Ok(1..))
     });
     assert!(!answered, "a stranger was greeted");
-    wait("counted", || first.count(counter) == before + 1);
+    wait_until("counted", || first.count(counter) == before + 1);
 }
 
 #[test]
-fn certificates_that_are_not_enough() {
-    let world = World::new(3);
-    let nodes = first_two(&world);
+fn untrusted_expired_and_mismatched_certificates_are_rejected() {
+    let world = TestCluster::new(3);
+    let nodes = start_first_two(&world);
     let first = &nodes[0];
-    let issue = |authority: &Authority, node| authority.issue(node, valid()).expect("a certificate");
+    let issue =
+        |authority: &CertificateAuthority, node| authority.issue(node, valid()).expect("a certificate");
     // The right identity, signed by another CA.
-    let impostor = Authority::new(CLUSTER, valid()).expect("a CA");
-    refused(
+    let impostor = CertificateAuthority::new(CLUSTER, valid()).expect("a CA");
+    assert_rejected(
         &world,
         first,
         3,
@@ -87,37 +96,37 @@ fn certificates_that_are_not_enough() {
         .authority
         .issue(NodeId::new(3), expired())
         .expect("a certificate");
-    refused(&world, first, 3, &old, Counter::PeersRefusedCertificate);
+    assert_rejected(&world, first, 3, &old, Counter::PeersRefusedCertificate);
     // An unknown node, the acceptor's own ID, and a Hello that does not match the certificate.
-    refused(
+    assert_rejected(
         &world,
         first,
         9,
         &issue(&world.authority, NodeId::new(9)),
         Counter::PeersRefusedNode,
     );
-    refused(
+    assert_rejected(
         &world,
         first,
         1,
         &issue(&world.authority, NodeId::new(1)),
         Counter::PeersRefusedNode,
     );
-    refused(
+    assert_rejected(
         &world,
         first,
         2,
         &issue(&world.authority, NodeId::new(3)),
         Counter::PeersRefusedProtocol,
     );
-    undisturbed(&nodes, 1);
+    assert_still_connected(&nodes, 1);
     assert_eq!(first.count(Counter::PeersAccepted), 1);
 }
 
 #[test]
-fn one_ca_for_two_clusters() {
-    let world = World::new(3);
-    let nodes = first_two(&world);
+fn certificate_of_another_cluster_with_the_same_ca_is_rejected() {
+    let world = TestCluster::new(3);
+    let nodes = start_first_two(&world);
     let elsewhere = Identity {
         cluster_id: "c-2".to_owned(),
         node: NodeId::new(3),
@@ -126,14 +135,14 @@ fn one_ca_for_two_clusters() {
         .authority
         .issue_to(&elsewhere, valid())
         .expect("a certificate");
-    refused(&world, &nodes[0], 3, &issued, Counter::PeersRefusedCluster);
-    undisturbed(&nodes, 1);
+    assert_rejected(&world, &nodes[0], 3, &issued, Counter::PeersRefusedCluster);
+    assert_still_connected(&nodes, 1);
 }
 
 #[test]
-fn garbage_before_and_inside_tls() {
-    let world = World::new(3);
-    let nodes = first_two(&world);
+fn malformed_input_before_and_inside_tls_is_rejected() {
+    let world = TestCluster::new(3);
+    let nodes = start_first_two(&world);
     let first = &nodes[0];
     let refusals = || first.count(Counter::PeersRefusedProtocol);
     let mut tcp = TcpStream::connect(world.address(1)).expect("connected");
@@ -141,7 +150,7 @@ fn garbage_before_and_inside_tls() {
     tcp.set_read_timeout(Some(Duration::from_secs(30))).expect("set");
     // The connection closes, with or without a TLS alert.
     drop(tcp.read_to_end(&mut Vec::new()));
-    wait("counted", || refusals() == 1);
+    wait_until("counted", || refusals() == 1);
     let issued = world
         .authority
         .issue(NodeId::new(3), valid())
@@ -171,7 +180,7 @@ fn garbage_before_and_inside_tls() {
             let mut octet = [0];
             assert!(!matches!(tls.read(&mut octet).await, Ok(1..)), "{what}");
         });
-        wait(what, || refusals() == number as u64 + 2);
+        wait_until(what, || refusals() == number as u64 + 2);
     }
     // A keepalive instead of the Hello.
     runtime().block_on(async {
@@ -181,31 +190,31 @@ fn garbage_before_and_inside_tls() {
         let mut octet = [0];
         assert!(!matches!(tls.read(&mut octet).await, Ok(1..)));
     });
-    wait("counted", || refusals() == 6);
-    undisturbed(&nodes, 2);
+    wait_until("counted", || refusals() == 6);
+    assert_still_connected(&nodes, 2);
 }
 
 #[test]
-fn idle_strangers_do_not_keep_members_out() {
-    let world = World::new(2);
+fn idle_connections_from_unknown_hosts_do_not_block_members() {
+    let world = TestCluster::new(2);
     let first = world.start(1, 1);
     let idle: Vec<_> = (0..HANDSHAKES_MAX + 5)
         .map(|_| TcpStream::connect(world.address(1)).expect("connected"))
         .collect();
-    wait("counted", || first.count(Counter::PeersRefusedBusy) > 0);
+    wait_until("counted", || first.count(Counter::PeersRefusedBusy) > 0);
     let second = world.start(2, 1);
-    wait("connected", || {
+    wait_until("connected", || {
         second.connected() == [1] && first.connected() == [2]
     });
     drop(idle);
 }
 
 #[test]
-fn forged_replayed_and_late_datagrams() {
-    let world = World::new(3);
+fn forged_replayed_and_late_datagrams_are_dropped() {
+    let world = TestCluster::new(3);
     let nodes = [world.start(1, 1), world.start(2, 1)];
     let first = &nodes[0];
-    wait("connected", || first.connected() == [2]);
+    wait_until("connected", || first.connected() == [2]);
     let issued = world
         .authority
         .issue(NodeId::new(3), valid())
@@ -215,63 +224,63 @@ fn forged_replayed_and_late_datagrams() {
     let runtime = runtime();
     let (tls, sealer) = runtime.block_on(async {
         let mut tls = world.dial(3, &issued).await.expect("a handshake");
-        let sealer = Sealer::new(Key::export(tls.get_ref().1).expect("a key"));
+        let sealer = Encryptor::new(Key::export(tls.get_ref().1).expect("a key"));
         write_hello(&mut tls, &hello(3, 1)).await.expect("written");
         let certified = super::fixture::identity(1);
         read_hello(&mut tls, &certified).await.expect("greeted");
         (tls, sealer)
     });
-    let good = sealer.seal(b"probe").expect("short");
-    let mut forged = sealer.seal(b"other").expect("short");
+    let good = sealer.encrypt(b"probe").expect("short");
+    let mut forged = sealer.encrypt(b"other").expect("short");
     *forged.last_mut().expect("not empty") ^= 1;
     send(b"");
     send(&[0xff; 2000]);
     send(&forged);
     send(&good);
     send(&good);
-    wait("heard", || {
+    wait_until("heard", || {
         first.heard.has(&Event::Datagram(3, b"probe".to_vec()))
     });
-    wait("counted", || {
+    wait_until("counted", || {
         first.count(Counter::PeersDatagramsRefused) == 3 && first.count(Counter::PeersDatagramsReplayed) == 1
     });
     assert_eq!(first.count(Counter::PeersDatagramsReceived), 1);
     // The key is removed when the connection closes.
-    let late = sealer.seal(b"late").expect("short");
+    let late = sealer.encrypt(b"late").expect("short");
     runtime.block_on(async { drop(tls) });
-    wait("no longer heard", || !first.handle.status()[1].heard);
+    wait_until("no longer heard", || !first.handle.status()[1].heard);
     send(&late);
-    wait("counted", || first.count(Counter::PeersDatagramsRefused) == 4);
+    wait_until("counted", || first.count(Counter::PeersDatagramsRefused) == 4);
     // No datagram got a reply.
     socket
         .set_read_timeout(Some(Duration::from_millis(100)))
         .expect("set");
     assert!(socket.recv(&mut [0; 10]).is_err());
-    undisturbed(&nodes, 3);
+    assert_still_connected(&nodes, 3);
 }
 
 #[test]
-fn mistakes_in_the_files_are_named() {
-    let world = World::new(2);
+fn invalid_credential_files_give_specific_errors() {
+    let world = TestCluster::new(2);
     let (ca, other) = (
         world.authority.issued(),
-        Authority::new(CLUSTER, valid()).expect("a CA"),
+        CertificateAuthority::new(CLUSTER, valid()).expect("a CA"),
     );
     let issue = |node, validity| world.authority.issue(node, validity).expect("a certificate");
     let good = issue(NodeId::new(1), valid());
-    let examine = |ca: &Issued, issued: &Issued| {
-        let findings = credentials::examine(&world.cluster_with(1, ca, issued), NodeId::new(1));
+    let examine = |ca: &IssuedCertificate, issued: &IssuedCertificate| {
+        let findings = credentials::validate(&world.cluster_with(1, ca, issued), NodeId::new(1));
         let texts = findings
             .into_iter()
             .map(|finding| format!("{}: {}", finding.key, finding.text));
         texts.collect::<Vec<_>>().join("\n")
     };
     assert_eq!(examine(&ca, &good), "");
-    let foreign = Issued {
+    let foreign = IssuedCertificate {
         certificate: good.certificate.clone(),
         key: issue(NodeId::new(1), valid()).key,
     };
-    let empty = Issued {
+    let empty = IssuedCertificate {
         certificate: "nothing".to_owned(),
         key: String::new().into(),
     };
@@ -305,8 +314,8 @@ fn mistakes_in_the_files_are_named() {
 }
 
 #[test]
-fn a_revoked_certificate_is_taken_by_no_member_and_a_new_one_is() {
-    let world = World::new(3);
+fn revoked_certificate_is_rejected_by_all_members_until_replaced() {
+    let world = TestCluster::new(3);
     let nodes = world.start_all();
     let stolen = nodes[2].handle.own_certificate();
     let revocation = Revocation {
@@ -316,11 +325,11 @@ fn a_revoked_certificate_is_taken_by_no_member_and_a_new_one_is() {
     };
     nodes[0].handle.revoke(revocation).expect("written");
     for node in &nodes[..2] {
-        wait("cut", || {
+        wait_until("cut", || {
             node.connected().len() == 1 && !node.handle.status()[1].heard
         });
     }
-    wait("all have heard of it", || {
+    wait_until("all have heard of it", || {
         nodes.iter().all(|node| node.handle.revoked() == [revocation])
     });
     assert!(
@@ -329,7 +338,7 @@ fn a_revoked_certificate_is_taken_by_no_member_and_a_new_one_is() {
     );
     // Write a new certificate to the same files.
     assert_eq!(nodes[2].handle.renew(&world.cluster(3)), Ok(true));
-    wait("taken again", || {
+    wait_until("taken again", || {
         nodes.iter().all(|node| node.connected().len() == 2)
     });
     // The revocation survives a restart.
@@ -339,9 +348,9 @@ fn a_revoked_certificate_is_taken_by_no_member_and_a_new_one_is() {
 }
 
 #[test]
-fn a_stolen_key_is_of_no_use_elsewhere() {
-    let world = World::new(3);
-    let nodes = first_two(&world);
+fn valid_certificate_from_the_wrong_address_is_rejected() {
+    let world = TestCluster::new(3);
+    let nodes = start_first_two(&world);
     let stolen = world
         .authority
         .issue(NodeId::new(3), valid())
@@ -354,27 +363,27 @@ fn a_stolen_key_is_of_no_use_elsewhere() {
         let heard = read(&mut stream).await;
         assert!(heard.is_err(), "{heard:?}");
     });
-    wait("counted", || {
+    wait_until("counted", || {
         nodes[0].count(Counter::PeersRefusedNode) == refused_before + 1
     });
     let said = nodes[0].handle.status()[1].doubled.clone().unwrap_or_default();
     assert!(said.contains("its key was stolen"), "{said}");
-    undisturbed(&nodes, 1);
+    assert_still_connected(&nodes, 1);
 }
 
 #[test]
-fn a_new_ca_is_asked_of_the_streams_that_stand() {
-    let world = World::new(2);
+fn new_ca_applies_to_established_connections() {
+    let world = TestCluster::new(2);
     let nodes = world.start_all();
-    let other = Authority::new(CLUSTER, valid()).expect("a CA");
+    let other = CertificateAuthority::new(CLUSTER, valid()).expect("a CA");
     let issued = other.issue(NodeId::new(1), valid()).expect("a certificate");
     let cluster = world.cluster_with(1, &other.issued(), &issued);
     assert_eq!(nodes[0].handle.renew(&cluster), Ok(true));
-    wait("cut", || {
+    wait_until("cut", || {
         nodes[0].connected().is_empty() && !nodes[0].handle.status()[0].heard
     });
     assert_eq!(nodes[0].handle.renew(&world.cluster(1)), Ok(true));
-    wait("together again", || {
+    wait_until("together again", || {
         nodes[0].connected() == [2] && nodes[1].connected() == [1]
     });
 }

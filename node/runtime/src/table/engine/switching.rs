@@ -12,11 +12,11 @@ use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_protocol::SessionIds;
 
 use super::TableEngine;
-use crate::messages::{Onwards, SessionOrder, ShardInput, TunnelOrder};
+use crate::messages::{OutboundCallResult, SessionCommand, ShardInput, TunnelCommand};
 
 impl TableEngine {
     /// Must be called before the effect is applied to the state that is derived from the table.
-    pub(super) fn tell_other_end(&self, effect: &Effect) {
+    pub(super) fn notify_other_leg(&self, effect: &Effect) {
         match effect {
             Effect::SessionChanged {
                 tunnel, session, row, ..
@@ -34,7 +34,7 @@ impl TableEngine {
                     // The subscriber hung up while the tunnel was being opened.
                     self.clear_call(call, None);
                 } else if row.state() == SessionState::Connected {
-                    self.tell_caller(caller, attempt, Ok(call));
+                    self.notify_inbound_leg(caller, attempt, Ok(call));
                 }
             }
             Effect::SessionRemoved {
@@ -45,7 +45,7 @@ impl TableEngine {
             } => match SessionKind::of(row).caller() {
                 Some((caller, attempt)) => {
                     let reason = reason.clone().unwrap_or_default();
-                    self.tell_caller(caller, attempt, Err(reason));
+                    self.notify_inbound_leg(caller, attempt, Err(reason));
                 }
                 None => {
                     let call = self.forwarding.directory().onward((*tunnel, *session));
@@ -57,9 +57,9 @@ impl TableEngine {
         }
     }
 
-    fn tell_caller(&self, caller: SessionIds, attempt: u32, outcome: Result<SessionIds, Arc<Reason>>) {
+    fn notify_inbound_leg(&self, caller: SessionIds, attempt: u32, outcome: Result<SessionIds, Arc<Reason>>) {
         if self.published.owns(caller.0) {
-            let order = SessionOrder::Onwards(Box::new(Onwards { attempt, outcome }));
+            let order = SessionCommand::Onwards(Box::new(OutboundCallResult { attempt, outcome }));
             self.shard_of(caller.0).send(ShardInput::Session {
                 tunnel: caller.0,
                 session: caller.1,
@@ -70,7 +70,7 @@ impl TableEngine {
 
     fn clear_call(&self, (tunnel, session): SessionIds, reason: Option<Arc<Reason>>) {
         if self.published.owns(tunnel) {
-            let order = TunnelOrder::ClearBrought(session, reason);
+            let order = TunnelCommand::ClearBrought(session, reason);
             self.shard_of(tunnel).send(ShardInput::Tunnel { tunnel, order });
         }
     }

@@ -19,7 +19,7 @@ impl Forwarding {
     /// Checks the row of an effect, and then applies the effect.
     ///
     /// Effects carry no extension lists, so those are read from `table`, as they are at the end of the log entry.
-    pub fn follow(&mut self, now: Duration, effect: &Effect, table: &Table) {
+    pub fn check_and_apply(&mut self, now: Duration, effect: &Effect, table: &Table) {
         (self.now, self.applied) = (now, table.applied());
         match effect {
             Effect::TunnelChanged { tunnel, row } => self.check_tunnel(*tunnel, row, table),

@@ -8,35 +8,35 @@ use holdfast_cluster::records::SessionRow;
 use holdfast_lns::rows;
 
 /// Minimum number of lists at which unused lists are pruned.
-const FIRST_LOOK: usize = 64;
+const PRUNE_THRESHOLD_MIN: usize = 64;
 
 /// Interns the sessions' lists of DNS servers.
 #[derive(Debug)]
-pub struct NameServers {
+pub struct DnsServerLists {
     known: HashSet<Arc<Vec<IpAddr>>>,
     /// The number of lists at which unused lists are pruned next.
     next_look: usize,
 }
 
-impl Default for NameServers {
+impl Default for DnsServerLists {
     fn default() -> Self {
         Self {
             known: HashSet::new(),
-            next_look: FIRST_LOOK,
+            next_look: PRUNE_THRESHOLD_MIN,
         }
     }
 }
 
-impl NameServers {
+impl DnsServerLists {
     /// Returns the shared list of a session's DNS servers.
     pub fn of(&mut self, row: &SessionRow) -> Arc<Vec<IpAddr>> {
-        let servers = rows::name_servers(row);
+        let servers = rows::dns_servers(row);
         if let Some(known) = self.known.get(&servers) {
             return known.clone();
         }
         if self.known.len() >= self.next_look {
             self.known.retain(|list| Arc::strong_count(list) > 1);
-            self.next_look = FIRST_LOOK.max(2 * self.known.len());
+            self.next_look = PRUNE_THRESHOLD_MIN.max(2 * self.known.len());
         }
         let servers = Arc::new(servers);
         self.known.insert(servers.clone());
@@ -65,15 +65,15 @@ mod tests {
     }
 
     #[test]
-    fn sessions_share_a_list_and_those_that_nobody_has_go() {
-        let mut servers = NameServers::default();
+    fn equal_lists_are_shared_and_unused_lists_are_pruned() {
+        let mut servers = DnsServerLists::default();
         let first = servers.of(&row(1));
         assert_eq!(first.len(), 1);
         assert!(Arc::ptr_eq(&first, &servers.of(&row(1))));
         assert!(servers.of(&SessionRow::default()).is_empty());
         for number in 2..=u16::MAX / 8 {
             servers.of(&row(number));
-            assert!(servers.known.len() <= FIRST_LOOK);
+            assert!(servers.known.len() <= PRUNE_THRESHOLD_MIN);
         }
         assert!(Arc::ptr_eq(&first, &servers.of(&row(1))), "somebody has it");
     }

@@ -13,11 +13,11 @@ use holdfast_protocol::v3::iana::pseudowire_type::ETHERNET_VLAN;
 use holdfast_protocol::{SessionIds, TunnelId};
 
 use super::Forwarding;
-use crate::table::forwarding::trunk_ownership::{Applied, Holders};
+use crate::table::forwarding::trunk_ownership::{AppliedEntry, TrunkOwnership};
 use crate::table::indexes::directory::TunnelFacts;
 
 impl Forwarding {
-    /// Attaches the pseudowires whose former owners have left the trunk. See [`Holders::take_attached`].
+    /// Attaches the pseudowires whose former owners have left the trunk. See [`TrunkOwnership::take_attached`].
     pub fn attach_circuits(
         &mut self,
         now: Duration,
@@ -29,13 +29,13 @@ impl Forwarding {
         }
     }
 
-    /// See [`Holders::note_fenced`].
+    /// See [`TrunkOwnership::note_fenced`].
     pub fn note_fenced(&mut self, node: NodeId) {
         self.holders.note_fenced(node);
     }
 
-    pub(super) fn change_holders(&mut self, change: impl FnOnce(&mut Holders, Applied)) {
-        let applied = Applied {
+    pub(super) fn change_holders(&mut self, change: impl FnOnce(&mut TrunkOwnership, AppliedEntry)) {
+        let applied = AppliedEntry {
             index: self.applied,
             at: self.now,
         };
@@ -76,7 +76,7 @@ impl Forwarding {
     }
 
     /// Updates the pseudowire index for an L2TPv3 tunnel whose previous state was `before`.
-    pub(super) fn follow_carrier(
+    pub(super) fn update_v3_tunnel(
         &self,
         id: TunnelId,
         row: &TunnelRow,
@@ -92,7 +92,7 @@ impl Forwarding {
             && before == Some(TunnelState::HalfOpen)
             && row.profile.starts_with(ethernet::PREFIX)
         {
-            circuits.set_unreached(peer, Some(reason::of_unopened(row.close_reason.as_ref())));
+            circuits.set_unreached(peer, Some(reason::of_unopened_tunnel(row.close_reason.as_ref())));
         }
     }
 }

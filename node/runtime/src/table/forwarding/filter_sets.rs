@@ -18,18 +18,18 @@ const LOG_TARGET: &str = "holdfast::table::filter_sets";
 /// combination are dropped.
 pub const COMBINATIONS_MAX: u16 = u16::MAX - 1;
 /// A number for which the packet threads never get a filter set, so they drop all packets.
-const CLOSED: u16 = u16::MAX;
+const DROP_ALL: u16 = u16::MAX;
 /// How many missing filters are reported by name. Further ones appear when these have been added.
-const MISSING_NAMED: usize = 32;
+const MISSING_NAMES_MAX: usize = 32;
 
 /// A session's named filters and its per-subscriber rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Combination {
+pub struct FilterCombination {
     filters: Vec<String>,
     rules: Vec<String>,
 }
 
-impl Combination {
+impl FilterCombination {
     /// Returns `None` for a session without filters or rules, which is the common case.
     pub fn of(row: &SessionRow) -> Option<Self> {
         let service = row.ppp.as_ref()?.service.as_ref()?;
@@ -42,16 +42,16 @@ impl Combination {
 }
 
 #[derive(Debug)]
-struct Known {
+struct CombinationEntry {
     number: u16,
     sessions: usize,
 }
 
 /// The reference-counted filter combinations in use. The table's thread owns them.
 #[derive(Debug)]
-pub struct Combinations {
+pub struct FilterCombinations {
     filters: Arc<Filters>,
-    known: HashMap<Combination, Known>,
+    known: HashMap<FilterCombination, CombinationEntry>,
     /// Released numbers that can be reused.
     free: Vec<u16>,
     /// The filters that the configuration lacks, each with the number of combinations that use it.
@@ -60,7 +60,7 @@ pub struct Combinations {
     metrics: Arc<Metrics>,
 }
 
-impl Combinations {
+impl FilterCombinations {
     pub fn new(filters: Arc<Filters>, metrics: Arc<Metrics>) -> Self {
         metrics.set_limit(Limit::FilterCombinations, COMBINATIONS_MAX.into());
         Self {
@@ -77,15 +77,15 @@ impl Combinations {
     /// that the packet threads need before that number is used.
     pub fn settle(
         &mut self,
-        before: Option<&Combination>,
-        now: Option<&Combination>,
+        before: Option<&FilterCombination>,
+        now: Option<&FilterCombination>,
     ) -> (u16, Option<TableUpdate>) {
         if before == now {
             return (self.number(now), None);
         }
-        let update = now.and_then(|now| self.take(now));
+        let update = now.and_then(|now| self.acquire(now));
         if let Some(before) = before {
-            self.give_back(before);
+            self.release(before);
         }
         self.metrics
             .set_current(Limit::FilterCombinations, self.known.len() as u64);
@@ -109,10 +109,10 @@ impl Combinations {
     /// The filters that sessions use and the configuration lacks, if they may have changed since the last call.
     pub fn take_missing(&mut self) -> Option<BTreeSet<String>> {
         std::mem::take(&mut self.has_missing_changed)
-            .then(|| self.missing.keys().take(MISSING_NAMED).cloned().collect())
+            .then(|| self.missing.keys().take(MISSING_NAMES_MAX).cloned().collect())
     }
 
-    fn count_missing(&mut self, combination: &Combination, change: isize) {
+    fn count_missing(&mut self, combination: &FilterCombination, change: isize) {
         for name in combination
             .filters
             .iter()
@@ -127,12 +127,12 @@ impl Combinations {
         }
     }
 
-    fn number(&self, combination: Option<&Combination>) -> u16 {
-        let known = |combination| self.known.get(combination).map_or(CLOSED, |known| known.number);
+    fn number(&self, combination: Option<&FilterCombination>) -> u16 {
+        let known = |combination| self.known.get(combination).map_or(DROP_ALL, |known| known.number);
         combination.map_or(NO_FILTERS, known)
     }
 
-    fn take(&mut self, combination: &Combination) -> Option<TableUpdate> {
+    fn acquire(&mut self, combination: &FilterCombination) -> Option<TableUpdate> {
         if let Some(known) = self.known.get_mut(combination) {
             known.sessions += 1;
             return None;
@@ -153,12 +153,12 @@ impl Combinations {
             return None;
         };
         self.known
-            .insert(combination.clone(), Known { number, sessions: 1 });
+            .insert(combination.clone(), CombinationEntry { number, sessions: 1 });
         self.count_missing(combination, 1);
         Some(self.update(combination, number))
     }
 
-    fn give_back(&mut self, combination: &Combination) {
+    fn release(&mut self, combination: &FilterCombination) {
         let Some(known) = self.known.get_mut(combination) else {
             return;
         };
@@ -170,7 +170,7 @@ impl Combinations {
         }
     }
 
-    fn update(&self, combination: &Combination, number: u16) -> TableUpdate {
+    fn update(&self, combination: &FilterCombination, number: u16) -> TableUpdate {
         let set = self.filters.set(&combination.filters, &combination.rules);
         let set = set.unwrap_or_else(|unknown| {
             throttled!(
@@ -202,9 +202,9 @@ mod tests {
         Arc::new(Filters::new(&configs, &Filters::default()))
     }
 
-    fn combination(filters: &[&str], rules: &[&str]) -> Combination {
+    fn combination(filters: &[&str], rules: &[&str]) -> FilterCombination {
         let owned = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect();
-        Combination {
+        FilterCombination {
             filters: owned(filters),
             rules: owned(rules),
         }
@@ -216,9 +216,9 @@ mod tests {
 
     #[test]
     fn a_filter_is_missing_until_it_is_added_or_its_last_session_ends() {
-        let mut known = Combinations::new(filters(&["a"]), Arc::default());
+        let mut known = FilterCombinations::new(filters(&["a"]), Arc::default());
         let (one, two) = (combination(&["a.in", "x"], &[]), combination(&["x", "y"], &[]));
-        let missing = |known: &mut Combinations| Vec::from_iter(known.take_missing().expect("changed"));
+        let missing = |known: &mut FilterCombinations| Vec::from_iter(known.take_missing().expect("changed"));
         known.settle(None, Some(&one));
         known.settle(None, Some(&two));
         assert_eq!(missing(&mut known), ["x", "y"]);
@@ -229,8 +229,8 @@ mod tests {
     }
 
     #[test]
-    fn a_combination_is_told_once_and_its_number_used_again_when_nobody_has_it() {
-        let mut known = Combinations::new(filters(&["a", "b"]), Arc::default());
+    fn combination_is_sent_once_and_its_number_is_reused_after_release() {
+        let mut known = FilterCombinations::new(filters(&["a", "b"]), Arc::default());
         assert!(matches!(known.settle(None, None), (NO_FILTERS, None)));
         let (both, swapped) = (combination(&["a", "b"], &[]), combination(&["b", "a"], &[]));
         let (number, update) = known.settle(None, Some(&both));
@@ -250,8 +250,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_known_passes_nothing_until_it_is() {
-        let mut known = Combinations::new(filters(&["a"]), Arc::default());
+    fn unknown_filter_drops_all_packets_until_it_is_configured() {
+        let mut known = FilterCombinations::new(filters(&["a"]), Arc::default());
         let (_, update) = known.settle(None, Some(&combination(&["a", "gone"], &[])));
         assert!(is_closed(&update.expect("it is new")));
         let updates = known.replace(filters(&["a", "gone"]));
@@ -265,18 +265,18 @@ mod tests {
     }
 
     #[test]
-    fn more_combinations_than_may_be_pass_nothing() {
+    fn combinations_over_the_limit_drop_all_packets() {
         let metrics = Arc::new(Metrics::default());
-        let mut known = Combinations::new(filters(&[]), metrics.clone());
+        let mut known = FilterCombinations::new(filters(&[]), metrics.clone());
         let one = |number: u32| combination(&[&number.to_string()], &[]);
         for number in 1..=u32::from(COMBINATIONS_MAX) {
-            assert!(known.settle(None, Some(&one(number))).0 < CLOSED);
+            assert!(known.settle(None, Some(&one(number))).0 < DROP_ALL);
         }
         let further = one(0);
-        assert!(matches!(known.settle(None, Some(&further)), (CLOSED, None)));
+        assert!(matches!(known.settle(None, Some(&further)), (DROP_ALL, None)));
         assert_eq!(metrics.hits(Limit::FilterCombinations), 1);
         assert_eq!(known.settle(Some(&further), None).0, NO_FILTERS);
         known.settle(Some(&one(7)), None);
-        assert!(known.settle(None, Some(&further)).0 < CLOSED);
+        assert!(known.settle(None, Some(&further)).0 < DROP_ALL);
     }
 }

@@ -6,27 +6,27 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
-use holdfast_io::inter_node::{Destination, Lane, Passage, wire};
+use holdfast_io::inter_node::{Destination, InterNodeTransport, Lane, wire};
 use holdfast_protocol::TunnelId;
 
 use crate::members::Members;
-use crate::peers::{Frame, Passed};
+use crate::peers::{AnchoredPacket, Frame};
 use crate::table::TableHandle;
 
-/// Implements [`Passage`] with the published group owners and the peer transport.
+/// Implements [`InterNodeTransport`] with the published group owners and the peer transport.
 #[derive(Debug)]
-pub struct ToOwner {
+pub struct OwnerForwarder {
     table: TableHandle,
     members: Arc<Members>,
 }
 
-impl ToOwner {
+impl OwnerForwarder {
     pub fn new(table: TableHandle, members: Arc<Members>) -> Self {
         Self { table, members }
     }
 }
 
-impl Passage for ToOwner {
+impl InterNodeTransport for OwnerForwarder {
     fn owner(&self, tunnel: TunnelId) -> Option<NodeId> {
         let published = self.table.published();
         let owner = published.owner(tunnel.group());
@@ -51,7 +51,7 @@ impl Passage for ToOwner {
     }
 
     fn send_by_stream(&self, node: NodeId, tunnel: TunnelId, packet: &[u8]) -> bool {
-        let passed = Passed {
+        let passed = AnchoredPacket {
             tunnel: u32::from(tunnel.get()),
             packet: packet.to_vec(),
         };

@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_tier_has_the_holder_as_its_owner_whichever_nodes_are_up() {
+    fn first_tier_always_has_the_same_owner_as_the_holder_group() {
         let groups: Vec<_> = Group::all().collect();
         // The manual gives the capacity that follows from these numbers.
         for (count, size) in [(0, 256), (3, 37), (5, 3)] {

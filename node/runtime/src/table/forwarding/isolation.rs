@@ -13,7 +13,7 @@ const LOG_TARGET: &str = "holdfast::table::isolation";
 
 /// How long after it was last in sync with the leader a node still reports addresses as unassigned. This is a
 /// few heartbeat intervals.
-const KNOWS: Duration = Duration::from_millis(500);
+const UNASSIGNED_VALIDITY: Duration = Duration::from_millis(500);
 
 /// Publishes the forwarding deadline, and logs when isolation begins and ends. The table's thread owns it.
 #[derive(Debug)]
@@ -34,7 +34,7 @@ impl Isolation {
     }
 
     /// Publishes and returns the time until which this node may forward. `None` means no limit.
-    pub(crate) fn look(&mut self, now: Duration, until: Option<Duration>) -> Duration {
+    pub(crate) fn update(&mut self, now: Duration, until: Option<Duration>) -> Duration {
         let until = until.unwrap_or(Duration::MAX);
         let isolated = now >= until;
         let until_ms = u64::try_from(until.as_millis()).unwrap_or(u64::MAX);
@@ -43,18 +43,20 @@ impl Isolation {
         let cut_off = isolated && !until.is_zero();
         if cut_off != self.said {
             self.said = cut_off;
-            self.say(cut_off);
+            self.log_change(cut_off);
         }
         until
     }
 
     /// Returns until when this node may report addresses as unassigned, given its forwarding deadline.
-    pub(crate) fn knows_until(&self, forward_until: Duration) -> Duration {
+    pub(crate) fn unassigned_valid_until(&self, forward_until: Duration) -> Duration {
         let followed = forward_until.checked_sub(self.members.isolation_limit);
-        followed.map_or(Duration::ZERO, |followed| followed.saturating_add(KNOWS))
+        followed.map_or(Duration::ZERO, |followed| {
+            followed.saturating_add(UNASSIGNED_VALIDITY)
+        })
     }
 
-    fn say(&self, cut_off: bool) {
+    fn log_change(&self, cut_off: bool) {
         let limit_s = self.members.isolation_limit.as_secs();
         if cut_off {
             self.metrics.hit(Limit::Isolation);

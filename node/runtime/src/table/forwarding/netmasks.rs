@@ -20,18 +20,18 @@ const BATCH: usize = 64;
 
 impl Forwarding {
     /// Withdraws and restores the routes of wide netmasks. Returns `false` if nothing was left to do.
-    pub fn settle_netmasks(&mut self, table: &Table) -> bool {
+    pub fn update_netmask_routes(&mut self, table: &Table) -> bool {
         let routes_all = self.config.load().login.netmask_routes == Some(NetmaskRoutes::All);
         let changed = {
             let mut netmasks = self.directory.netmasks();
-            netmasks.follow(table.shared_networks(), routes_all);
+            netmasks.sync(table.shared_networks(), routes_all);
             netmasks.take_changed(BATCH)
         };
         self.regroup(&changed);
         !changed.is_empty()
     }
 
-    pub(super) fn follow_netmask(
+    pub(super) fn track_netmask(
         &self,
         ids: SessionIds,
         before: Option<&SessionRow>,

@@ -10,8 +10,8 @@ use holdfast_dataplane::ipsec::Interface;
 use holdfast_io::Dataplane;
 use holdfast_io::ipsec::Monitor;
 
-use self::loader::Loader;
-use super::path_mtu::Paths;
+use self::loader::BulkLoader;
+use super::path_mtu::PathMtuLookup;
 use crate::table::indexes::directory::TunnelFacts;
 
 const LOG_TARGET: &str = "holdfast::table::packet_path";
@@ -41,13 +41,13 @@ pub trait PacketPath: Debug + Send {
 #[derive(Debug)]
 pub struct PacketThreads {
     dataplane: Arc<Dataplane>,
-    paths: Paths,
+    paths: PathMtuLookup,
     ipsec: Arc<Monitor>,
-    loader: Option<Loader<TableUpdate>>,
+    loader: Option<BulkLoader<TableUpdate>>,
 }
 
 impl PacketThreads {
-    pub fn new(dataplane: Arc<Dataplane>, paths: Paths, ipsec: Arc<Monitor>) -> Self {
+    pub fn new(dataplane: Arc<Dataplane>, paths: PathMtuLookup, ipsec: Arc<Monitor>) -> Self {
         Self {
             dataplane,
             paths,
@@ -72,7 +72,7 @@ impl PacketPath for PacketThreads {
     fn begin_load(&mut self) {
         let dataplane = self.dataplane.clone();
         // Without the thread, loading only takes longer.
-        self.loader = Loader::start(move |update| apply(&dataplane, update)).ok();
+        self.loader = BulkLoader::start(move |update| apply(&dataplane, update)).ok();
     }
 
     fn finish_load(&mut self) {

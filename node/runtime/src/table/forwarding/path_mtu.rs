@@ -7,25 +7,25 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use holdfast_config::Config;
 use holdfast_dataplane::ipsec::{ESP_OVERHEAD, Mode};
-use holdfast_io::path_mtu_query::PathProbe;
+use holdfast_io::path_mtu_query::PathMtuQuery;
 
 use crate::table::indexes::directory::TunnelFacts;
 
 /// Determines the path MTU of tunnels.
 #[derive(Debug)]
-pub struct Paths {
+pub struct PathMtuLookup {
     config: Arc<ArcSwap<Config>>,
-    probe: PathProbe,
+    probe: PathMtuQuery,
 }
 
 /// The local address, the peer's address and the LAC profile. Tunnels with the same key have the same path MTU.
 pub type PathKey = (Option<IpAddr>, IpAddr, Arc<str>);
 
-impl Paths {
+impl PathMtuLookup {
     pub fn new(config: Arc<ArcSwap<Config>>) -> Self {
         Self {
             config,
-            probe: PathProbe::default(),
+            probe: PathMtuQuery::default(),
         }
     }
 

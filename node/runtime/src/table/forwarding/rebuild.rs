@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use holdfast_aaa::prefixes::of_row;
+use holdfast_aaa::prefixes::prefixes_of_row;
 use holdfast_cluster::records::TunnelState;
 use holdfast_cluster::{Initiator, Table, panics};
 use holdfast_dataplane::TableUpdate;
@@ -26,7 +26,7 @@ impl Forwarding {
             Group::all().for_each(|group| holders.set_owner(applied, group, table.ownership(group).owner));
         });
         for (tunnel, free_from_ms) in table.resting_tunnels() {
-            self.directory.ids().note_resting(tunnel, free_from_ms);
+            self.directory.ids().start_hold_down(tunnel, free_from_ms);
         }
         for (id, tunnel) in table.tunnels() {
             panics::note_rebuild(Some(id));
@@ -34,12 +34,12 @@ impl Forwarding {
             self.put_tunnel(id, tunnel.row());
         }
         // First, so that a network that is known to be shared is not routed even for a moment.
-        while self.settle_netmasks(table) {}
+        while self.update_netmask_routes(table) {}
         self.packets.begin_load();
         self.put_sessions(table);
         panics::note_rebuild(None);
         self.packets.finish_load();
-        while self.settle_netmasks(table) {}
+        while self.update_netmask_routes(table) {}
     }
 
     /// Rebuilds all state after a snapshot has replaced the table.
@@ -47,11 +47,11 @@ impl Forwarding {
         (self.now, self.applied) = (now, table.applied());
         // The new rows may hold blocks that another node has reserved meanwhile.
         Group::all().for_each(|group| self.set_anchor(group, false));
-        let (tunnels, sessions) = self.ended_before(table);
+        let (tunnels, sessions) = self.entries_missing_from(table);
         let is_there = |ids: SessionIds| table.session(ids.0, ids.1).is_some() && !sessions.contains(&ids);
         self.directory.lines().retain(is_there);
         self.directory.circuits().retain_rows(is_there);
-        for caller in self.directory.forget_calls(is_there) {
+        for caller in self.directory.prune_outbound_legs(is_there) {
             self.packets.update(TableUpdate::Onward(caller, None));
         }
         for (tunnel, session) in sessions {
@@ -72,9 +72,9 @@ impl Forwarding {
         self.rebuild(now, table);
     }
 
-    /// The known tunnels and sessions that `table` does not have, even if others have their IDs by now. They are sorted,
-    /// so that the order in which addresses become free does not depend on a hash.
-    fn ended_before(&self, table: &Table) -> (BTreeSet<TunnelId>, BTreeSet<SessionIds>) {
+    /// The known tunnels and sessions that `table` does not have, even if others have their IDs by now. They
+    /// are sorted, so that the order in which addresses become free does not depend on a hash.
+    fn entries_missing_from(&self, table: &Table) -> (BTreeSet<TunnelId>, BTreeSet<SessionIds>) {
         let (mut tunnels, mut sessions) = (BTreeSet::new(), BTreeSet::new());
         self.directory.for_each_tunnel(|id, known| {
             if table
@@ -106,10 +106,10 @@ impl Forwarding {
         }
         sessions.sort_by_cached_key(|(ids, row, _)| {
             panics::note_rebuild(Some(ids.0));
-            (address(row), of_row(row))
+            (address(row), prefixes_of_row(row))
         });
         for batch in sessions.chunks(BATCH) {
-            rows::fetch(batch.iter().map(|(_, row, _)| *row));
+            rows::prefetch(batch.iter().map(|(_, row, _)| *row));
             for &(ids, row, list) in batch {
                 panics::note_rebuild(Some(ids.0));
                 let has_changed = self.check_session(ids, row, Some(list));

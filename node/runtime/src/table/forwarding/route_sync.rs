@@ -11,12 +11,12 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use crossbeam_channel::Sender;
-use holdfast_aaa::prefixes::of_row;
+use holdfast_aaa::prefixes::prefixes_of_row;
 use holdfast_cluster::records::{Prefix, SessionRow};
 use holdfast_config::Config;
 use holdfast_dataplane::SessionRoute;
 use holdfast_io::KernelRoutes;
-use holdfast_io::anycast::Presence;
+use holdfast_io::anycast::AnycastService;
 use holdfast_lns::rows;
 use holdfast_ppp::Ncp;
 use holdfast_protocol::{Group, SessionIds};
@@ -64,12 +64,12 @@ struct Changes {
 /// Collects changes on the table's thread, and passes them to the routes thread. The default value routes
 /// nothing.
 #[derive(Debug, Default)]
-pub struct Reach {
+pub struct RouteSync {
     changes: Changes,
     thread: Option<(Sender<Changes>, JoinHandle<()>)>,
 }
 
-impl Reach {
+impl RouteSync {
     /// Starts the routes' thread. `kernel` is `None` without a TUN interface, and `presence` without `[anycast]`.
     ///
     /// # Errors
@@ -77,7 +77,7 @@ impl Reach {
     pub fn start(
         pools: PoolNetworks,
         kernel: Option<KernelRoutes>,
-        presence: Option<Arc<Presence>>,
+        presence: Option<Arc<AnycastService>>,
         directory: Arc<Directory>,
     ) -> std::io::Result<Self> {
         let (sender, changes) = crossbeam_channel::bounded(1);
@@ -124,7 +124,7 @@ impl Reach {
     }
 }
 
-impl Drop for Reach {
+impl Drop for RouteSync {
     fn drop(&mut self) {
         if let Some((sender, thread)) = self.thread.take() {
             drop(sender);
@@ -135,8 +135,8 @@ impl Drop for Reach {
 
 /// Returns the IPv6 prefixes that a session keeps while it is not open, because it will probably reopen
 /// within a second. Packets to them are dropped without an ICMP Unreachable.
-pub(crate) fn held(row: &SessionRow) -> Vec<SessionRoute> {
-    let prefixes = of_row(row).into_iter().flatten();
+pub(crate) fn retained_prefixes(row: &SessionRow) -> Vec<SessionRoute> {
+    let prefixes = prefixes_of_row(row).into_iter().flatten();
     prefixes.map(|prefix| IpNet::V6(prefix).into()).collect()
 }
 
@@ -146,7 +146,10 @@ pub(crate) fn routes(row: &SessionRow) -> Vec<SessionRoute> {
     let Some(ppp) = &row.ppp else {
         return Vec::new();
     };
-    let (ipv4, ipv6) = (rows::has_open(row, Ncp::Ipcp), rows::has_open(row, Ncp::Ipv6cp));
+    let (ipv4, ipv6) = (
+        rows::is_ncp_open(row, Ncp::Ipcp),
+        rows::is_ncp_open(row, Ncp::Ipv6cp),
+    );
     let framed = ppp.routes.iter().enumerate().filter_map(|(index, prefix)| {
         // Rows from older releases have no metrics.
         Some((
@@ -154,7 +157,7 @@ pub(crate) fn routes(row: &SessionRow) -> Vec<SessionRoute> {
             ppp.route_metrics.get(index).copied().unwrap_or_default(),
         ))
     });
-    let prefixes = of_row(row)
+    let prefixes = prefixes_of_row(row)
         .into_iter()
         .flatten()
         .map(|prefix| (IpNet::V6(prefix), 0));
@@ -170,7 +173,7 @@ pub(crate) fn routes(row: &SessionRow) -> Vec<SessionRoute> {
 }
 
 /// Returns a session's Framed-Routes without duplicates.
-pub fn framed(row: &SessionRow) -> impl Iterator<Item = IpNet> {
+pub fn framed_routes(row: &SessionRow) -> impl Iterator<Item = IpNet> {
     let mut seen = BTreeSet::new();
     let routes = row.ppp.iter().flat_map(|ppp| &ppp.routes).filter_map(net);
     routes.filter(move |net| seen.insert(*net))

@@ -20,7 +20,7 @@ use holdfast_protocol::{Group, SessionIds};
 
 /// A position in the log, and when this node has applied it.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Applied {
+pub struct AppliedEntry {
     pub index: u64,
     /// The time since boot.
     pub at: Duration,
@@ -28,7 +28,7 @@ pub struct Applied {
 
 /// Tracks which session holds each VLAN or port, and when this node may attach to it.
 #[derive(Debug)]
-pub struct Holders {
+pub struct TrunkOwnership {
     me: NodeId,
     owners: [NodeId; Group::COUNT],
     /// The groups that this process has taken.
@@ -37,7 +37,8 @@ pub struct Holders {
     /// The open sessions of each VLAN or port, sorted by generation.
     candidates: BTreeMap<Attachment, BTreeSet<(u64, SessionIds)>>,
     holders: BTreeMap<Attachment, (SessionIds, NodeId)>,
-    /// The nodes that may still be attached, each with the entry that detaches it and the time. `NONE` stands for any node.
+    /// The nodes that may still be attached, each with the entry that detaches it and the time. `NONE` stands
+    /// for any node.
     leaving: BTreeMap<(u64, NodeId), Duration>,
     /// This node's holders that are not attached yet, each with the log index at which it became the holder.
     waiting: BTreeMap<SessionIds, u64>,
@@ -45,7 +46,7 @@ pub struct Holders {
     detached: Vec<SessionIds>,
 }
 
-impl Holders {
+impl TrunkOwnership {
     /// Creates a state in which no group has an owner.
     pub fn new(me: NodeId) -> Self {
         Self {
@@ -63,7 +64,7 @@ impl Holders {
     }
 
     /// Adds an open session. Its attachment and its generation never change.
-    pub fn put(&mut self, applied: Applied, ids: SessionIds, attachment: Attachment, generation: u64) {
+    pub fn put(&mut self, applied: AppliedEntry, ids: SessionIds, attachment: Attachment, generation: u64) {
         if self
             .sessions
             .insert(ids, (attachment.clone(), generation))
@@ -73,11 +74,11 @@ impl Holders {
                 .entry(attachment.clone())
                 .or_default()
                 .insert((generation, ids));
-            self.settle_with_port(applied, attachment);
+            self.update_holder_and_port(applied, attachment);
         }
     }
 
-    pub fn remove(&mut self, applied: Applied, ids: SessionIds) {
+    pub fn remove(&mut self, applied: AppliedEntry, ids: SessionIds) {
         let Some((attachment, generation)) = self.sessions.remove(&ids) else {
             return;
         };
@@ -86,18 +87,18 @@ impl Holders {
         if candidates.is_empty() {
             self.candidates.remove(&attachment);
         }
-        self.settle_with_port(applied, attachment);
+        self.update_holder_and_port(applied, attachment);
     }
 
     /// Records a group's owner.
-    pub fn set_owner(&mut self, applied: Applied, group: Group, owner: NodeId) {
+    pub fn set_owner(&mut self, applied: AppliedEntry, group: Group, owner: NodeId) {
         self.owners[group.index()] = owner;
         let of_group = self.sessions.range(super::sessions_of(group));
         for attachment in of_group
             .map(|(_, (attachment, _))| attachment.clone())
             .collect::<Vec<_>>()
         {
-            self.settle(applied, attachment);
+            self.update_holder(applied, attachment);
         }
     }
 
@@ -113,7 +114,7 @@ impl Holders {
     }
 
     /// Records that the table was replaced or loaded, so that any node may be a former owner.
-    pub fn note_history_lost(&mut self, applied: Applied) {
+    pub fn note_history_lost(&mut self, applied: AppliedEntry) {
         self.leaving.insert((applied.index, NodeId::NONE), applied.at);
     }
 
@@ -148,16 +149,16 @@ impl Holders {
 
     /// Updates the holders of an attachment and of its port. A pseudowire for the whole port waits until no
     /// VLAN of its trunk has a session. Both kinds coexist only during a configuration change.
-    fn settle_with_port(&mut self, applied: Applied, attachment: Attachment) {
+    fn update_holder_and_port(&mut self, applied: AppliedEntry, attachment: Attachment) {
         let port = Attachment {
             vlan: None,
             ..attachment.clone()
         };
-        self.settle(applied, port);
-        self.settle(applied, attachment);
+        self.update_holder(applied, port);
+        self.update_holder(applied, attachment);
     }
 
-    fn settle(&mut self, applied: Applied, attachment: Attachment) {
+    fn update_holder(&mut self, applied: AppliedEntry, attachment: Attachment) {
         let newest = self.candidates.get(&attachment).and_then(BTreeSet::last);
         let holder = newest.filter(|_| attachment.vlan.is_some() || !self.has_vlans(&attachment));
         let holder = holder.map(|(_, ids)| (*ids, self.owners[ids.0.group().index()]));

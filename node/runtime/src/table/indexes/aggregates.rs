@@ -29,7 +29,8 @@ impl AggregateState {
         }
     }
 
-    /// The number of an aggregate of `config`. A reload never changes it, because sessions get new numbers only one by one.
+    /// The number of an aggregate of `config`. A reload never changes it, because sessions get new numbers
+    /// only one by one.
     pub fn number(&self, config: &Config, name: &str) -> u8 {
         let mut names = self.names.lock().unwrap_or_else(PoisonError::into_inner);
         let at = names.iter().position(|known| known == name).unwrap_or_else(|| {
@@ -58,7 +59,7 @@ impl AggregateState {
                 return Membership::default();
             }
         }
-        config.membership(&terms(lac, row), |name| self.number(config, name))
+        config.membership(&match_criteria(lac, row), |name| self.number(config, name))
     }
 
     /// Replaces the status of all aggregates, each with its number.
@@ -76,15 +77,16 @@ impl AggregateState {
     }
 }
 
-/// Whether the fast path drops what exceeds the session's own rate limit. Like the aggregates, this follows the configuration.
+/// Whether the fast path drops what exceeds the session's own rate limit. Like the aggregates, this follows
+/// the configuration.
 pub fn is_policed(config: &Config, row: &SessionRow) -> bool {
     matches!(
         SessionKind::of(row),
         SessionKind::Terminated | SessionKind::Site(_)
-    ) && config.polices(&terms("", row))
+    ) && config.polices(&match_criteria("", row))
 }
 
-fn terms<'a>(lac: &'a str, row: &'a SessionRow) -> AggregateTerms<'a> {
+fn match_criteria<'a>(lac: &'a str, row: &'a SessionRow) -> AggregateTerms<'a> {
     let ppp = row.ppp.as_ref();
     AggregateTerms {
         lac,
@@ -101,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reload_keeps_the_numbers_and_reuses_one_only_when_all_have_been_used() {
+    fn aggregate_numbers_survive_reloads_and_are_reused_only_when_exhausted() {
         let state = AggregateState::new(1);
         let numbers = |names: &mut dyn Iterator<Item = usize>| {
             let section = |name| format!("[[aggregate]]\nname = '{name}'\nrealms = ['{name}']\n");

@@ -1,16 +1,16 @@
-//! An index of sessions by every identifier that a RADIUS server may use ([`Name`]), so that a CoA or Disconnect
-//! request does not scan hundreds of thousands of sessions.
+//! An index of sessions by every identifier that a RADIUS server may use ([`IdentifierHash`]), so that a CoA
+//! or Disconnect request does not scan hundreds of thousands of sessions.
 
 use std::collections::BTreeSet;
 use std::mem;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use dashmap::DashMap;
-use holdfast_aaa::coa::session_match::Name;
+use holdfast_aaa::coa::session_match::IdentifierHash;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 
 /// The smallest IDs, as the lower bound of range queries.
-const FIRST: SessionIds = (
+const LOWEST_IDS: SessionIds = (
     TunnelId::new(1).expect("not zero"),
     SessionId::new(1).expect("not zero"),
 );
@@ -18,14 +18,14 @@ const FIRST: SessionIds = (
 /// Maps identifiers to sessions. Each identifier of a session is in one of the two collections, and takes 8
 /// bytes.
 #[derive(Debug)]
-pub(crate) struct Names {
+pub(crate) struct CoaIndex {
     /// One session for each identifier. Most identifiers are unique, and a hash map finds them with fewer
     /// cache misses than a tree.
-    first: DashMap<Name, SessionIds>,
-    others: Mutex<BTreeSet<(Name, SessionIds)>>,
+    first: DashMap<IdentifierHash, SessionIds>,
+    others: Mutex<BTreeSet<(IdentifierHash, SessionIds)>>,
 }
 
-impl Default for Names {
+impl Default for CoaIndex {
     fn default() -> Self {
         Self {
             first: DashMap::with_shard_amount(super::directory::LOCKS),
@@ -34,9 +34,9 @@ impl Default for Names {
     }
 }
 
-impl Names {
+impl CoaIndex {
     /// Updates a session's identifiers. `before` is empty for a new session, and `after` for a removed one.
-    pub(crate) fn replace(&self, session: SessionIds, before: &[Name], after: &[Name]) {
+    pub(crate) fn replace(&self, session: SessionIds, before: &[IdentifierHash], after: &[IdentifierHash]) {
         if before == after {
             return;
         }
@@ -56,12 +56,12 @@ impl Names {
     /// Returns the sessions that have the rarest of these identifiers, a superset of those that have all of
     /// them. Thousands of sessions may share an identifier, so the lists are read in lockstep until the
     /// shortest ends.
-    pub(crate) fn rarest(&self, names: &[Name]) -> Vec<SessionIds> {
+    pub(crate) fn rarest(&self, names: &[IdentifierHash]) -> Vec<SessionIds> {
         let others = self.others();
-        let named = |name: Name| {
+        let named = |name: IdentifierHash| {
             let first = self.first.get(&name).map(|first| *first);
             let others = others
-                .range((name, FIRST)..)
+                .range((name, LOWEST_IDS)..)
                 .map_while(move |entry| (entry.0 == name).then_some(entry.1));
             first.into_iter().chain(others)
         };
@@ -77,14 +77,14 @@ impl Names {
         Vec::new()
     }
 
-    fn others(&self) -> MutexGuard<'_, BTreeSet<(Name, SessionIds)>> {
+    fn others(&self) -> MutexGuard<'_, BTreeSet<(IdentifierHash, SessionIds)>> {
         self.others.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use holdfast_aaa::coa::session_match::names;
+    use holdfast_aaa::coa::session_match::identifier_hashes;
     use holdfast_cluster::records::{PppRow, SessionRow};
 
     use super::*;
@@ -95,8 +95,8 @@ mod tests {
     }
 
     /// Returns the identifiers for a user name and an Acct-Session-Id.
-    fn named(user: &str, id: &str) -> Vec<Name> {
-        names(&SessionRow {
+    fn named(user: &str, id: &str) -> Vec<IdentifierHash> {
+        identifier_hashes(&SessionRow {
             acct_session_id: id.to_owned(),
             ppp: Some(PppRow {
                 user: user.into(),
@@ -107,8 +107,8 @@ mod tests {
     }
 
     #[test]
-    fn the_rarest_name_leads_to_a_session() {
-        let sessions = Names::default();
+    fn lookup_uses_the_rarest_identifier() {
+        let sessions = CoaIndex::default();
         for session in 1..=1_000 {
             sessions.replace(ids(7, session), &[], &named("guest", &session.to_string()));
         }
@@ -121,8 +121,8 @@ mod tests {
     }
 
     #[test]
-    fn a_session_is_found_by_the_names_that_it_has_now() {
-        let sessions = Names::default();
+    fn session_is_found_by_its_current_identifiers() {
+        let sessions = CoaIndex::default();
         let (early, late) = (named("", "1"), named("ada", "1"));
         sessions.replace(ids(1, 1), &[], &early);
         sessions.replace(ids(1, 1), &early, &late);

@@ -22,34 +22,35 @@ use holdfast_cluster::records::{SessionRow, TunnelState};
 use holdfast_protocol::v3::Control;
 use holdfast_protocol::{Progress, SessionId, SessionIds, TunnelId};
 
-use self::outbound_tunnels::Dialled;
+use self::outbound_tunnels::OutboundTunnels;
 pub use self::shard_placement::TunnelReservation;
-pub use self::walk::Visited;
-use holdfast_aaa::coa::session_match::Name;
+pub use self::walk::PrefetchedSession;
+use holdfast_aaa::coa::session_match::IdentifierHash;
 use holdfast_dataplane::ipsec::Mode;
 use holdfast_dataplane::path_mtu::UNLIMITED;
-use holdfast_dataplane::routes::Assigned;
+use holdfast_dataplane::routes::BuildTrustedKeyHasher;
 use holdfast_dataplane::{SessionShared, SessionTotals, TunnelShared};
 use holdfast_io::PppRoute;
-use holdfast_lns::admission::sccrq_duplicates::{Known, PeerKey};
+use holdfast_lns::admission::sccrq_duplicates::{PeerKey, PeerKeyHolder};
 use holdfast_lns::dialling::endpoint::Endpoint;
 use holdfast_lns::switching::lns_selection;
 use holdfast_management::support::CallTerms;
 use holdfast_telemetry::names;
 
 use crate::table::indexes::aggregates::AggregateState;
-use crate::table::indexes::coa_index::Names;
+use crate::table::indexes::coa_index::CoaIndex;
 use crate::table::indexes::netmasks::Netmasks;
 use crate::table::indexes::pseudowires::CircuitIndex;
-use crate::table::indexes::session_counts::Census;
+use crate::table::indexes::session_counts::SessionCounts;
 use crate::table::indexes::tunnel_ids::TunnelIds;
 use crate::table::indexes::undecodable::UndecodableRows;
-use crate::table::indexes::users::Users;
+use crate::table::indexes::users::UserIndex;
 use crate::table::line_quality_queue::EndedSessions;
 use crate::table::site_status::SiteStatuses;
-use crate::table::switching_loops::Passes;
+use crate::table::switching_loops::SwitchingLoopDetector;
 
-/// The sessions are split over this many locks, so that neither a search nor the map's growth holds up the table's thread for long.
+/// The sessions are split over this many locks, so that neither a search nor the map's growth holds up the
+/// table's thread for long.
 pub(crate) const LOCKS: usize = 256;
 
 /// The data about a tunnel that actors and operator commands read without a table query.
@@ -99,7 +100,7 @@ impl TunnelFacts {
         address
     }
 
-    fn is_of(&self, (peer, peer_tunnel): PeerKey, local: Option<SocketAddr>, state: TunnelState) -> bool {
+    fn matches(&self, (peer, peer_tunnel): PeerKey, local: Option<SocketAddr>, state: TunnelState) -> bool {
         (self.peer, self.peer_tunnel, self.local, self.state) == (peer, peer_tunnel, local, state)
     }
 }
@@ -138,17 +139,17 @@ impl SessionFacts {
 /// Thread-safe indexes of all tunnels and sessions in the table.
 #[derive(Debug)]
 pub struct Directory {
-    peers: DashMap<PeerKey, Known>,
-    tunnels: DashMap<TunnelId, TunnelFacts, Assigned>,
+    peers: DashMap<PeerKey, PeerKeyHolder>,
+    tunnels: DashMap<TunnelId, TunnelFacts, BuildTrustedKeyHasher>,
     ids: TunnelIds,
     ipsec: Mutex<BTreeSet<(Mode, TunnelId)>>,
     /// Boxed, because up to half of a hash map is empty.
-    sessions: DashMap<SessionIds, Box<SessionFacts>, Assigned>,
+    sessions: DashMap<SessionIds, Box<SessionFacts>, BuildTrustedKeyHasher>,
     addresses: DashMap<Ipv4Addr, SessionIds>,
     reserved: DashMap<SessionIds, Ipv4Addr>,
-    users: Users,
-    names: Names,
-    census: Census,
+    users: UserIndex,
+    names: CoaIndex,
+    census: SessionCounts,
     profiles: DashMap<Arc<str>, ProfileUse>,
     /// The number of tunnels on each shard, including those whose SCCRQ is still being processed. A single
     /// lock, held briefly once per tunnel, keeps two concurrent placements from picking the same shard.
@@ -157,10 +158,10 @@ pub struct Directory {
     tunnel_count: AtomicUsize,
     outside: AtomicUsize,
     /// The outbound tunnels and their call counts, by `[[forward]]` or `[[site]]` and endpoint.
-    dialled: Mutex<Dialled>,
+    dialled: Mutex<OutboundTunnels>,
     /// The attempt number and the outbound call of each switched session.
     onward: DashMap<SessionIds, (u32, SessionIds)>,
-    passes: Passes,
+    passes: SwitchingLoopDetector,
     lines: SiteStatuses,
     circuits: CircuitIndex,
     aggregates: AggregateState,
@@ -168,15 +169,15 @@ pub struct Directory {
     netmasks: Mutex<Netmasks>,
     undecodable: UndecodableRows,
     /// The expiry dates of the sessions that have one, in seconds since 1970.
-    expiries: DashMap<SessionIds, u64, Assigned>,
+    expiries: DashMap<SessionIds, u64, BuildTrustedKeyHasher>,
     missing_filters: arc_swap::ArcSwap<BTreeSet<String>>,
     /// The ended sessions whose traffic is not yet reported, by Acct-Session-Id.
-    departed: DashMap<String, Departed>,
+    departed: DashMap<String, EndedSessionCounters>,
 }
 
 /// The traffic counters of an ended session.
 #[derive(Clone, Debug)]
-struct Departed {
+struct EndedSessionCounters {
     shared: Arc<SessionShared>,
     /// The index of the log entry that removed the session.
     index: u64,
@@ -197,12 +198,12 @@ impl Directory {
             tunnels: DashMap::default(),
             ids: TunnelIds::default(),
             ipsec: Mutex::default(),
-            sessions: DashMap::with_hasher_and_shard_amount(Assigned::default(), LOCKS),
+            sessions: DashMap::with_hasher_and_shard_amount(BuildTrustedKeyHasher::default(), LOCKS),
             addresses: DashMap::with_shard_amount(LOCKS),
             reserved: DashMap::new(),
-            users: Users::default(),
-            census: Census::default(),
-            names: Names::default(),
+            users: UserIndex::default(),
+            census: SessionCounts::default(),
+            names: CoaIndex::default(),
             profiles: DashMap::new(),
             load_of_shard: Mutex::new(vec![0; shards]),
             session_count: AtomicUsize::new(0),
@@ -210,7 +211,7 @@ impl Directory {
             outside: AtomicUsize::new(0),
             dialled: Mutex::default(),
             onward: DashMap::new(),
-            passes: Passes::default(),
+            passes: SwitchingLoopDetector::default(),
             lines: SiteStatuses::default(),
             circuits: CircuitIndex::default(),
             aggregates: AggregateState::new(shards),
@@ -228,7 +229,7 @@ impl Directory {
         self.outside.load(Relaxed)
     }
 
-    pub(crate) fn set_outside(&self, networks: usize) {
+    pub(crate) fn set_networks_outside_pools(&self, networks: usize) {
         self.outside.store(networks, Relaxed);
     }
 
@@ -391,13 +392,13 @@ impl Directory {
     }
 
     /// Returns the index of switched calls that detects switching loops.
-    pub fn passes(&self) -> &Passes {
+    pub fn passes(&self) -> &SwitchingLoopDetector {
         &self.passes
     }
 
-    /// See [`lns_selection::outdated`].
+    /// See [`lns_selection::superseded_call`].
     pub fn outdated(&self, session: SessionIds, attempt: u32, call: SessionIds) -> Option<SessionIds> {
-        lns_selection::outdated(*self.onward.get(&session)?, (attempt, call))
+        lns_selection::superseded_call(*self.onward.get(&session)?, (attempt, call))
     }
 
     /// Counts a user's open sessions, excluding `but`. Names are compared case-insensitively, because routers
@@ -420,13 +421,13 @@ impl Directory {
 
     /// The open sessions of a user, the newest first.
     pub fn of_user(&self, user: &[u8]) -> impl Iterator<Item = (SessionIds, SessionFacts)> {
-        let facts = self.users.known(user).into_iter();
+        let facts = self.users.recent_sessions(user).into_iter();
         let facts = facts.filter_map(|ids| Some((ids, self.session(ids.0, ids.1)?)));
         facts.filter(|(_, facts)| names::eq_folded(facts.user(), user))
     }
 
     /// Returns a superset of the sessions that have all these identifiers.
-    pub fn named(&self, names: &[Name]) -> Vec<SessionIds> {
+    pub fn named(&self, names: &[IdentifierHash]) -> Vec<SessionIds> {
         self.names.rarest(names)
     }
 
@@ -510,7 +511,7 @@ impl Directory {
     }
 
     /// The numbers of sessions by tunnel and state.
-    pub fn census(&self) -> &Census {
+    pub fn census(&self) -> &SessionCounts {
         &self.census
     }
 

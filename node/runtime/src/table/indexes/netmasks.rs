@@ -91,7 +91,7 @@ impl Netmasks {
     /// Adds a shared network that another member has detected.
     pub fn adopt(&mut self, network: Ipv4Net) {
         if self.shared.len() < SHARED_NETWORKS_MAX {
-            self.share(network);
+            self.mark_shared(network);
         }
     }
 
@@ -124,19 +124,19 @@ impl Netmasks {
             self.remove(ids, before);
         }
         let mut found = after.map_or_else(Vec::new, |after| self.insert(ids, after));
-        found.retain(|network| self.share(*network) && !self.routes_all);
+        found.retain(|network| self.mark_shared(*network) && !self.routes_all);
         found
     }
 
     /// Applies the table's list of shared networks and the `netmask_routes` setting.
-    pub(crate) fn follow(&mut self, stored: &SharedNetworks, routes_all: bool) {
+    pub(crate) fn sync(&mut self, stored: &SharedNetworks, routes_all: bool) {
         if !Arc::ptr_eq(stored, &self.stored) {
             let before = std::mem::replace(&mut self.stored, stored.clone());
             let network = |&(address, length)| Ipv4Net::new_assert(address, length);
             before.difference(stored).for_each(|key| self.clear(network(key)));
             stored
                 .difference(&before)
-                .for_each(|key| _ = self.share(network(key)));
+                .for_each(|key| _ = self.mark_shared(network(key)));
         }
         if std::mem::replace(&mut self.routes_all, routes_all) != routes_all {
             let claims = self.shared.iter().filter_map(|network| self.claims.get(network));
@@ -191,7 +191,7 @@ impl Netmasks {
     }
 
     /// Returns whether the network is new.
-    fn share(&mut self, network: Ipv4Net) -> bool {
+    fn mark_shared(&mut self, network: Ipv4Net) -> bool {
         let is_new = self.shared.insert(network);
         if is_new {
             self.note_change(network);
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn users_that_follow_each_other_prove_nothing() {
+    fn consecutive_users_do_not_make_a_network_shared() {
         let mut netmasks = online(&[(1, 1, true)]);
         netmasks.replace(ids(1), subscriber((1, 1, true)), None);
         netmasks.replace(ids(2), None, subscriber((2, 2, true)));
@@ -272,13 +272,13 @@ mod tests {
     }
 
     #[test]
-    fn a_network_stays_shared_until_it_is_cleared_without_a_contest() {
+    fn shared_network_can_be_cleared_only_when_no_longer_contested() {
         let mut netmasks = online(&[(1, 1, true), (2, 2, false)]);
         assert_eq!(netmasks.take_changed(9), [ids(1)]);
         let stored = Arc::new(BTreeSet::from_iter(netmasks.unstored()));
-        netmasks.follow(&stored, false);
+        netmasks.sync(&stored, false);
         assert!(netmasks.unstored().is_empty());
-        netmasks.follow(&Arc::default(), false);
+        netmasks.sync(&Arc::default(), false);
         assert_eq!(netmasks.unstored(), [key(NET)]);
 
         netmasks.replace(ids(2), subscriber((2, 2, false)), None);
@@ -287,7 +287,7 @@ mod tests {
             (&stored, false, true),
             (&Arc::default(), false, false),
         ] {
-            netmasks.follow(stored, routes_all);
+            netmasks.sync(stored, routes_all);
             assert_eq!(
                 (netmasks.is_withheld(NET), netmasks.take_changed(9)),
                 (is_withheld, vec![ids(1)])

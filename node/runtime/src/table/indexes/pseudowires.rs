@@ -1,5 +1,5 @@
-//! An index of the Ethernet pseudowires: their sessions, the tunnels that can carry them, the hosts behind them, and the
-//! state of the trunks.
+//! An index of the Ethernet pseudowires: their sessions, the tunnels that can carry them, the hosts behind
+//! them, and the state of the trunks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -10,20 +10,20 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 pub use crate::members::trunks::TrunkFaults;
 use arc_swap::ArcSwapOption;
 use holdfast_cluster::records::{EthernetRow, Reason, SessionRow};
-use holdfast_dataplane::ethernet::{Attachment, Stations};
+use holdfast_dataplane::ethernet::{Attachment, MacTable};
 use holdfast_protocol::{SessionIds, TunnelId};
 
 /// The Ethernet pseudowires by name, and the L2TPv3 tunnels by peer.
 #[derive(Debug, Default)]
 pub struct CircuitIndex {
-    known: Mutex<Known>,
+    known: Mutex<IndexState>,
     /// Counts the changes that can need an action of a pseudowire's owner.
     changes: AtomicU64,
     trunks: ArcSwapOption<TrunkView>,
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct IndexState {
     by_name: BTreeMap<String, CircuitStatus>,
     /// The half-open and established L2TPv3 tunnels of each peer, by their age.
     tunnels: BTreeMap<IpAddr, BTreeSet<(u64, TunnelId)>>,
@@ -46,7 +46,7 @@ pub struct CircuitStatus {
     /// The end of the sequence numbers that its earlier sessions have reserved.
     pub numbers_used: u64,
     /// The MAC addresses behind the peer. They are kept across sessions.
-    pub stations: Option<Arc<Stations>>,
+    pub stations: Option<Arc<MacTable>>,
 }
 
 /// The trunk faults of all members.
@@ -163,7 +163,7 @@ impl CircuitIndex {
     }
 
     /// Adds or updates a pseudowire's session, and returns the pseudowire's MAC address table.
-    pub(crate) fn put(&self, ids: SessionIds, row: &EthernetRow, is_open: bool) -> Arc<Stations> {
+    pub(crate) fn put(&self, ids: SessionIds, row: &EthernetRow, is_open: bool) -> Arc<MacTable> {
         self.note_change();
         let mut known = self.lock();
         if is_open && !row.is_dialled {
@@ -177,7 +177,7 @@ impl CircuitIndex {
         status.stations.take_if(|stations| !stations.is_sized_for(size));
         status
             .stations
-            .get_or_insert_with(|| Arc::new(Stations::new(size)))
+            .get_or_insert_with(|| Arc::new(MacTable::new(size)))
             .clone()
     }
 
@@ -233,7 +233,7 @@ impl CircuitIndex {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Known> {
+    fn lock(&self) -> MutexGuard<'_, IndexState> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -2,19 +2,19 @@
 
 use std::net::IpAddr;
 
-use holdfast_aaa::prefixes::of_row;
+use holdfast_aaa::prefixes::prefixes_of_row;
 use holdfast_cluster::records::SessionRow;
 use holdfast_lns::rows::session_kind::SessionKind;
-use holdfast_management::support::{Identity, LineIds};
+use holdfast_management::support::{CallIdentity, LineIds};
 use ipnet::IpNet;
 
 use crate::table::forwarding::address;
 
 /// Returns a session's searchable fields, except the LAC, which is only in the tunnel's row.
-pub fn of_session(row: &SessionRow) -> Identity<'_> {
+pub fn of_session(row: &SessionRow) -> CallIdentity<'_> {
     let address = address(row).map(|address| IpAddr::V4(address).into());
-    let [link, delegated] = of_row(row).map(|prefix| prefix.map(IpNet::V6));
-    Identity {
+    let [link, delegated] = prefixes_of_row(row).map(|prefix| prefix.map(IpNet::V6));
+    CallIdentity {
         user: row.user().unwrap_or_default(),
         site: SessionKind::of(row).site_name(),
         line: LineIds::of(row),

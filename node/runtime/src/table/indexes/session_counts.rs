@@ -7,9 +7,9 @@ use holdfast_protocol::TunnelId;
 
 /// Session counts by tunnel and state. Only the sessions that are listed to operators are included.
 #[derive(Debug, Default)]
-pub struct Census(DashMap<(TunnelId, &'static str), u64>);
+pub struct SessionCounts(DashMap<(TunnelId, &'static str), u64>);
 
-impl Census {
+impl SessionCounts {
     /// Updates the counts for a session that was added, changed or removed.
     pub(crate) fn replace(&self, tunnel: TunnelId, before: Option<&SessionRow>, after: Option<&SessionRow>) {
         let key = |row| SessionKind::of(row).is_listed().then(|| (tunnel, state(row)));

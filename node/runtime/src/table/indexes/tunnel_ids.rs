@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use holdfast_protocol::{Group, TunnelId};
 
 /// The number of tunnel IDs in a group.
-const OF_GROUP: u16 = 256;
+const IDS_PER_GROUP: u16 = 256;
 /// Marks an ID that is in use or reserved.
 const TAKEN: u64 = u64::MAX;
 
@@ -42,12 +42,12 @@ impl TunnelIds {
     }
 
     /// Marks the ID of a tunnel in the table as in use.
-    pub(crate) fn note_taken(&self, id: TunnelId) {
+    pub(crate) fn mark_taken(&self, id: TunnelId) {
         self.of(id).store(TAKEN, Relaxed);
     }
 
     /// Puts the ID of a removed tunnel in hold-down until `until_ms`.
-    pub(crate) fn note_resting(&self, id: TunnelId, until_ms: u64) {
+    pub(crate) fn start_hold_down(&self, id: TunnelId, until_ms: u64) {
         self.of(id).store(until_ms, Relaxed);
     }
 
@@ -67,11 +67,11 @@ impl TunnelIds {
         now_ms: u64,
         fits: impl Fn(TunnelId) -> bool,
     ) -> Option<TunnelId> {
-        let count = groups.len() * usize::from(OF_GROUP);
+        let count = groups.len() * usize::from(IDS_PER_GROUP);
         let start = (usize::from(random) * count) >> u16::BITS;
         let id_at = |at: usize| {
-            let group = groups[at / usize::from(OF_GROUP)].index() as u16;
-            TunnelId::new(group * OF_GROUP + at as u16 % OF_GROUP)
+            let group = groups[at / usize::from(IDS_PER_GROUP)].index() as u16;
+            TunnelId::new(group * IDS_PER_GROUP + at as u16 % IDS_PER_GROUP)
         };
         let is_free = |id: &TunnelId| self.of(*id).load(Relaxed) <= now_ms;
         (start..count)
@@ -94,12 +94,12 @@ mod tests {
     }
 
     #[test]
-    fn an_id_is_taken_once_and_rests_after_its_tunnel() {
+    fn id_is_reserved_once_and_reused_only_after_its_hold_down() {
         let ids = TunnelIds::default();
         assert!(ids.take(id(0x0301), 5) && !ids.take(id(0x0301), 5));
         ids.give_back(id(0x0301));
         assert!(ids.take(id(0x0301), 5));
-        ids.note_resting(id(0x0301), 90_000);
+        ids.start_hold_down(id(0x0301), 90_000);
         assert!(!ids.take(id(0x0301), 89_999));
         assert!(ids.take(id(0x0301), 90_000));
     }
@@ -108,11 +108,11 @@ mod tests {
     fn the_last_free_id_is_found_wherever_the_search_begins() {
         let (ids, groups) = (TunnelIds::default(), [Group::new(0), Group::new(7)]);
         let all = || (1..256).chain(0x0700..0x0800).map(id);
-        all().for_each(|one| ids.note_taken(one));
+        all().for_each(|one| ids.mark_taken(one));
         for random in [0, 1, 0x8000, u16::MAX] {
             assert_eq!(ids.find(&groups, random, 9, |_| true), None);
         }
-        ids.note_resting(id(0x07ff), 9);
+        ids.start_hold_down(id(0x07ff), 9);
         for random in [0, 1, 0x8000, u16::MAX] {
             assert_eq!(ids.find(&groups, random, 9, |_| true), Some(id(0x07ff)));
         }

@@ -19,12 +19,12 @@ pub struct UndecodableRows(RwLock<BTreeMap<RowId, Undecodable>>);
 impl UndecodableRows {
     /// Why this node does not serve a tunnel.
     pub fn of_tunnel(&self, tunnel: TunnelId) -> Option<Undecodable> {
-        self.obstacle((tunnel, None))
+        self.blocking_error((tunnel, None))
     }
 
     /// Why this node does not serve a session. The cause may be in its tunnel's row.
     pub fn of_session(&self, (tunnel, session): SessionIds) -> Option<Undecodable> {
-        self.obstacle((tunnel, Some(session)))
+        self.blocking_error((tunnel, Some(session)))
             .or_else(|| self.of_tunnel(tunnel))
     }
 
@@ -59,7 +59,7 @@ impl UndecodableRows {
         self.read().keys().copied().collect()
     }
 
-    fn obstacle(&self, row: RowId) -> Option<Undecodable> {
+    fn blocking_error(&self, row: RowId) -> Option<Undecodable> {
         self.read()
             .get(&row)
             .copied()

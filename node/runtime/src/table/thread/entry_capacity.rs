@@ -11,7 +11,8 @@ use holdfast_cluster::limits::BATCH_COMMANDS_MAX;
 
 /// Lower limit for an entry's capacity. With fewer changes, syncing the log would cost more than applying it.
 const CAPACITY_MIN: usize = 64;
-/// Applying an entry should take this fraction of the failure timeout: 20 ms by default, and more between distant members.
+/// Applying an entry should take this fraction of the failure timeout: 20 ms by default, and more between
+/// distant members.
 const ENTRIES_PER_TIMEOUT: u32 = 15;
 /// Changes in one measurement.
 const SAMPLE_CHANGES: usize = 256;
@@ -68,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entries_follow_the_speed_under_load_and_the_distance() {
+    fn capacity_adapts_to_the_apply_speed_and_the_failure_timeout() {
         let mut capacity = EntryCapacity::default();
         for (changes, micros_each, timeout_ms, expected) in [
             (1, 900, 300, BATCH_COMMANDS_MAX),

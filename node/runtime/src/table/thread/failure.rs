@@ -15,7 +15,7 @@ use crate::members::{FromPeer, Members};
 use crate::table::thread::handle::Request;
 
 /// Time between two rounds of a frozen thread.
-const FROZEN_ROUND: Duration = Duration::from_millis(20);
+const FROZEN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl TableThread {
     /// Runs the table, and freezes if it fails on a node that has other members. A standalone node restarts
@@ -38,7 +38,8 @@ impl TableThread {
         published.fail(failure, members.is_some());
         self.engine.abandon_requests();
         if is_of_entry {
-            // The log is intact. With the commit index on disk, a restart shows at once whether a binary can apply the entry.
+            // The log is intact. With the commit index on disk, a restart shows at once whether a binary can
+            // apply the entry.
             self.engine.replica_mut().sync_log();
         }
         match members {
@@ -69,7 +70,7 @@ impl TableThread {
             if requests.any(|request| matches!(request, Request::Stop)) {
                 return Ok(());
             }
-            std::thread::sleep(FROZEN_ROUND);
+            std::thread::sleep(FROZEN_POLL_INTERVAL);
         }
     }
 }

@@ -17,16 +17,16 @@ use holdfast_io::clock;
 use holdfast_protocol::Group;
 use holdfast_telemetry::metrics::{Counter, Limit, Metrics};
 
-use self::rules::{WitnessLeadership, voting};
+use self::rules::{WitnessLeadership, to_liveness_members};
 use crate::members::{FromPeer, Members, Timing};
-use crate::peers::Past;
+use crate::peers::StoredMembership;
 use crate::table::forwarding::isolation::Isolation;
 
 const LOG_TARGET: &str = "holdfast::table::detector";
 
 /// The state of this process that it reports to the other members.
 #[derive(Clone, Copy, Debug)]
-pub struct Own {
+pub struct LocalStatus {
     /// The incarnation under which this process has taken its groups.
     pub incarnation: u64,
     /// The last log entry whose effects have reached the whole node. The leader grants a lease only to a node
@@ -38,7 +38,7 @@ pub struct Own {
 
 /// The result of one round of failure detection. The first three fields are set only on the leader.
 #[derive(Debug, Default)]
-pub struct Judged {
+pub struct DetectorDecisions {
     /// The group reassignments to propose.
     pub assigns: Vec<Assign>,
     /// The next adjustment of the cluster's timers to propose.
@@ -53,7 +53,7 @@ pub struct Judged {
 
 /// Drives [`Liveness`] on the table thread, and publishes its results.
 #[derive(Debug)]
-pub struct Membership {
+pub struct FailureDetector {
     node: NodeId,
     witness_leadership: WitnessLeadership,
     members: Arc<Members>,
@@ -63,10 +63,10 @@ pub struct Membership {
     metrics: Arc<Metrics>,
     isolation: Isolation,
     /// The stored membership in this node's Hello.
-    past: Past,
+    past: StoredMembership,
 }
 
-impl Membership {
+impl FailureDetector {
     /// Creates a failure detector that sends its first heartbeats at once. `boot` must be unique to this
     /// process.
     pub fn new(
@@ -78,7 +78,7 @@ impl Membership {
         metrics: Arc<Metrics>,
     ) -> Self {
         let now = clock::since_boot();
-        let mut liveness = Liveness::new(node, boot, voting(&group), now);
+        let mut liveness = Liveness::new(node, boot, to_liveness_members(&group), now);
         liveness.set_isolation_limit(members.isolation_limit);
         metrics.set_limit(Limit::Isolation, members.isolation_limit.as_secs());
         members.group.store(Arc::new(group));
@@ -90,7 +90,7 @@ impl Membership {
             isolation: Isolation::new(members.clone(), metrics.clone()),
             members,
             metrics,
-            past: Past::default(),
+            past: StoredMembership::default(),
         }
     }
 
@@ -116,9 +116,9 @@ impl Membership {
 
     /// Applies a change of the Raft group's membership.
     pub fn set_group(&mut self, now: Duration, group: replica::Members) {
-        self.liveness.set_members(now, voting(&group));
+        self.liveness.set_members(now, to_liveness_members(&group));
         self.members.group.store(Arc::new(group));
-        self.carry_out();
+        self.process_outputs();
     }
 
     /// Handles a member's heartbeat or the exit of its process.
@@ -133,31 +133,31 @@ impl Membership {
             }
             FromPeer::Gone(node) => self.liveness.handle_closed(now, node),
         }
-        self.carry_out();
+        self.process_outputs();
     }
 
     /// Sends the heartbeats that are due, and decides whether groups or the leadership must move to other
     /// nodes.
-    pub fn judge(&mut self, now: Duration, replica: &mut Replica, own: Own) -> Judged {
+    pub fn judge(&mut self, now: Duration, replica: &mut Replica, own: LocalStatus) -> DetectorDecisions {
         let leadership = replica.leadership();
-        self.tell_detector(now, replica, own);
+        self.update_liveness_inputs(now, replica, own);
         self.liveness.handle_timeout(now);
-        self.carry_out();
+        self.process_outputs();
         self.publish();
-        let timers = self.tune(now, replica);
-        let forward_until = self.isolation.look(now, self.liveness.forward_until());
-        let knows_until = self.isolation.knows_until(forward_until);
+        let timers = self.tune_timers(now, replica);
+        let forward_until = self.isolation.update(now, self.liveness.forward_until());
+        let knows_until = self.isolation.unassigned_valid_until(forward_until);
         if self.lineage != replica.lineage() {
             // This node is joining a cluster, and has received its table.
             self.lineage = replica.lineage();
             self.members.peers.set_lineage(self.lineage);
         }
-        self.remember(past(replica));
+        self.advertise_membership(stored_membership(replica));
         if !leadership.is_self {
-            return Judged {
+            return DetectorDecisions {
                 forward_until,
                 knows_until,
-                ..Judged::default()
+                ..DetectorDecisions::default()
             };
         }
         let groups: Vec<Ownership> = Group::all()
@@ -167,7 +167,7 @@ impl Membership {
             .liveness
             .reassign(now, &groups, &self.members.witnesses.load());
         let assign = |reassign| self.assign(reassign, leadership.term);
-        Judged {
+        DetectorDecisions {
             assigns: due.into_iter().map(assign).collect(),
             timers,
             next_leader: self.next_leader(now, &groups, replica),
@@ -176,7 +176,7 @@ impl Membership {
         }
     }
 
-    fn tell_detector(&mut self, now: Duration, replica: &Replica, own: Own) {
+    fn update_liveness_inputs(&mut self, now: Duration, replica: &Replica, own: LocalStatus) {
         rules::update_view(&mut self.liveness, now, replica, own);
         self.liveness
             .set_shortest_timeout(**self.members.shortest_timeout.load());
@@ -187,7 +187,7 @@ impl Membership {
     }
 
     /// Publishes the timers and the round-trip times. Returns the step that this node has to propose as the leader.
-    fn tune(&mut self, now: Duration, replica: &mut Replica) -> Option<Timers> {
+    fn tune_timers(&mut self, now: Duration, replica: &mut Replica) -> Option<Timers> {
         let timing = Timing {
             timers: replica.table().timers(),
             needed_timeout: self.liveness.needed_timeout(now),
@@ -198,7 +198,7 @@ impl Membership {
             let timeout_ms = timing.timers.timeout().as_millis() as u64;
             tracing::info!(target: LOG_TARGET, timeout_ms, "the failure timeout of the cluster has changed");
         }
-        note(&self.members.timing, timing);
+        store_if_changed(&self.members.timing, timing);
         rules::adapt_timers(&mut self.liveness, now, replica)
     }
 
@@ -236,7 +236,7 @@ impl Membership {
             tracing::warn!(
                 target: LOG_TARGET,
                 node = from.get(),
-                to = %crate::table::listed(&reassign.alive),
+                to = %crate::table::format_node_ids(&reassign.alive),
                 "the groups of a node that {why} are reassigned to other nodes (failover)"
             );
         }
@@ -249,7 +249,7 @@ impl Membership {
         self.liveness.handle_verdict(from, applied);
     }
 
-    fn carry_out(&mut self) {
+    fn process_outputs(&mut self) {
         while let Some(output) = self.liveness.poll_output() {
             match output {
                 liveness::Output::Send { to, octets } => self.members.peers.send_probe(to, octets),
@@ -261,14 +261,14 @@ impl Membership {
                 }
                 liveness::Output::Lonely(lonely) => {
                     self.members.lonely.store(lonely, Relaxed);
-                    log_lonely(lonely);
+                    log_quorum_change(lonely);
                 }
             }
         }
     }
 
     /// Updates the stored membership in the Hello of future connections.
-    fn remember(&mut self, past: Past) {
+    fn advertise_membership(&mut self, past: StoredMembership) {
         if self.past != past {
             self.past.clone_from(&past);
             self.members.peers.set_past(past);
@@ -282,31 +282,31 @@ impl Membership {
         self.members.fresh_until_ms.store(fresh, Release);
         self.members.applied.store(Arc::new(self.liveness.applied()));
         self.members.horizon.store(self.liveness.horizon(), Relaxed);
-        note(&self.members.alive, self.liveness.alive().into_keys().collect());
-        note(&self.members.ways, self.liveness.ways());
-        note(&self.members.services, self.liveness.services());
-        note(&self.members.full, self.liveness.full());
-        note(&self.members.health, self.liveness.health());
+        store_if_changed(&self.members.alive, self.liveness.alive().into_keys().collect());
+        store_if_changed(&self.members.ways, self.liveness.ways());
+        store_if_changed(&self.members.services, self.liveness.services());
+        store_if_changed(&self.members.full, self.liveness.full());
+        store_if_changed(&self.members.health, self.liveness.health());
     }
 }
 
 /// Returns the membership that a replica has stored.
-pub fn past(replica: &Replica) -> Past {
+pub fn stored_membership(replica: &Replica) -> StoredMembership {
     let members = replica.members();
-    Past {
+    StoredMembership {
         group: members.all().into_iter().collect(),
         known: replica.table().known_nodes().collect(),
         learners: members.learners,
     }
 }
 
-fn note<T: PartialEq>(known: &ArcSwap<T>, now: T) {
+fn store_if_changed<T: PartialEq>(known: &ArcSwap<T>, now: T) {
     if **known.load() != now {
         known.store(Arc::new(now));
     }
 }
 
-fn log_lonely(lonely: bool) {
+fn log_quorum_change(lonely: bool) {
     if lonely {
         tracing::error!(
             target: LOG_TARGET,

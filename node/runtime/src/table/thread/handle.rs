@@ -27,7 +27,7 @@ pub const REQUESTS_MAX: usize = 65_536;
 const PEER_MESSAGES_MAX: usize = 65_536;
 
 /// How long [`TableHandle::ask_soon`] waits for earlier proposals.
-const PROPOSALS_PATIENCE: Duration = Duration::from_millis(200);
+const EARLIER_PROPOSALS_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Where the result of a proposal is sent.
 #[derive(Debug)]
@@ -60,7 +60,7 @@ pub enum ReplyTo {
 pub type Query = Box<dyn FnOnce(&Table) + Send>;
 
 /// An operation on the Raft group itself.
-pub type Steer = Box<dyn FnOnce(&mut Replica) + Send>;
+pub type ReplicaOperation = Box<dyn FnOnce(&mut Replica) + Send>;
 
 /// An input of the [`crate::table::engine::TableEngine`].
 pub enum Request {
@@ -71,7 +71,7 @@ pub enum Request {
     /// See [`TableHandle::query`].
     Query(Query),
     /// See [`TableHandle::steer`].
-    Steer(Steer),
+    Steer(ReplicaOperation),
     /// See [`TableHandle::set_pools`].
     Pools(PoolNetworks),
     /// See [`TableHandle::set_filters`].
@@ -116,7 +116,7 @@ impl TableHandle {
 
     /// Queues a message from another member. If the queue is full, the message is dropped, as on any network.
     pub fn from_peer(&self, from: FromPeer) {
-        if !offer(&self.peers, PEER_MESSAGES_MAX, from) {
+        if !try_send_bounded(&self.peers, PEER_MESSAGES_MAX, from) {
             self.metrics.count(Counter::PeersFramesDropped);
         }
     }
@@ -176,7 +176,7 @@ impl TableHandle {
         &self,
         read: impl FnOnce(&Table) -> R + Send + 'static,
     ) -> Option<R> {
-        let _ = tokio::time::timeout(PROPOSALS_PATIENCE, self.ask(|_| ())).await;
+        let _ = tokio::time::timeout(EARLIER_PROPOSALS_TIMEOUT, self.ask(|_| ())).await;
         self.peek(read).await
     }
 
@@ -204,7 +204,8 @@ impl TableHandle {
         self.request(Request::Filters(filters))
     }
 
-    /// Puts these sessions into the aggregates of the current configuration. Returns `false` if the request cannot be queued.
+    /// Puts these sessions into the aggregates of the current configuration. Returns `false` if the request
+    /// cannot be queued.
     pub fn regroup(&self, sessions: Vec<holdfast_protocol::SessionIds>) -> bool {
         self.request(Request::Regroup(sessions))
     }
@@ -215,26 +216,26 @@ impl TableHandle {
     }
 
     fn request(&self, request: Request) -> bool {
-        self.published.failure().is_none() && offer(&self.requests, REQUESTS_MAX, request)
+        self.published.failure().is_none() && try_send_bounded(&self.requests, REQUESTS_MAX, request)
     }
 }
 
 /// Sends a message unless the queue already has `most`. A bounded channel would allocate all of its slots at
 /// the start.
-fn offer<T>(queue: &Sender<T>, most: usize, message: T) -> bool {
+fn try_send_bounded<T>(queue: &Sender<T>, most: usize, message: T) -> bool {
     queue.len() < most && queue.send(message).is_ok()
 }
 
 /// The thread's end of a [`TableHandle`].
 #[derive(Debug)]
-pub struct TableEnd {
+pub struct TableReceiver {
     pub(crate) requests: Receiver<Request>,
     pub(crate) peers: Receiver<FromPeer>,
     pub(crate) published: Arc<Published>,
     pub(crate) metrics: Arc<Metrics>,
 }
 
-impl TableEnd {
+impl TableReceiver {
     /// Whether a request waits.
     pub fn has_requests(&self) -> bool {
         !self.requests.is_empty()
@@ -251,7 +252,7 @@ impl TableEnd {
 }
 
 /// Creates the queues to a table thread that has not started yet. Requests wait until it starts.
-pub fn channel(node: NodeId, metrics: Arc<Metrics>) -> (TableHandle, TableEnd) {
+pub fn channel(node: NodeId, metrics: Arc<Metrics>) -> (TableHandle, TableReceiver) {
     let (sender, requests) = unbounded();
     let (to_table, peers) = unbounded();
     let published = Arc::new(Published::new(node));
@@ -261,7 +262,7 @@ pub fn channel(node: NodeId, metrics: Arc<Metrics>) -> (TableHandle, TableEnd) {
         published: published.clone(),
         metrics: metrics.clone(),
     };
-    let end = TableEnd {
+    let end = TableReceiver {
         requests,
         peers,
         published,

@@ -1,5 +1,5 @@
 //! Receives the messages of other members, and dispatches each to the table thread, a shard, a packet thread or
-//! [`Heard`].
+//! [`SharedPeerState`].
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
@@ -11,33 +11,35 @@ use holdfast_protocol::TunnelId;
 use holdfast_telemetry::metrics::{Counter, Metrics};
 use tokio::sync::mpsc;
 
-use crate::members::config_consistency::Agreement;
-use crate::members::joining::Knock;
-use crate::members::leader_commands::Message;
-use crate::members::remote_session_commands::{RemoteOrder, StillThere};
-use crate::members::{FromPeer, Heard, call_history, handover, host_addresses, relay_codec, traces};
-use crate::peers::{Frame, Hello, Passed, PeerEvents};
+use crate::members::config_consistency::ConfigDigests;
+use crate::members::joining::JoinRequest;
+use crate::members::leader_commands::LeaderMessage;
+use crate::members::remote_session_commands::{EchoAnswered, RemoteCommand};
+use crate::members::{
+    FromPeer, SharedPeerState, call_history, handover, host_addresses, relay_codec, traces,
+};
+use crate::peers::{AnchoredPacket, Frame, Hello, PeerEvents};
 use crate::table::TableHandle;
-use crate::table::ended_calls::Event;
+use crate::table::ended_calls::HistoryEvent;
 
 const LOG_TARGET: &str = "holdfast::table::incoming";
 
 /// Dispatches the messages of other members. It runs on the peers thread, and must not block.
 #[derive(Debug)]
-pub struct Incoming {
+pub struct PeerDispatcher {
     table: TableHandle,
     shards: Vec<mpsc::Sender<Inbound>>,
-    heard: Arc<Heard>,
+    heard: Arc<SharedPeerState>,
     metrics: Arc<Metrics>,
     /// The members that have been connected since their process last exited.
     seen: Mutex<BTreeSet<NodeId>>,
 }
 
-impl Incoming {
+impl PeerDispatcher {
     pub fn new(
         table: TableHandle,
         shards: Vec<mpsc::Sender<Inbound>>,
-        heard: Arc<Heard>,
+        heard: Arc<SharedPeerState>,
         metrics: Arc<Metrics>,
     ) -> Self {
         let _ = heard.counters.metrics.set(metrics.clone());
@@ -54,50 +56,57 @@ impl Incoming {
         self.seen.lock().expect("nothing panics with the set locked")
     }
 
-    fn on_order(&self, from: NodeId, order: &[u8]) {
+    fn on_member_message(&self, from: NodeId, order: &[u8]) {
         // Check this first: a disconnect command starts with a tunnel ID, which can look like any other
         // message's tag.
-        if let Some(packet) = relay_codec::disconnect_from(order) {
+        if let Some(packet) = relay_codec::decode_disconnect(order) {
             return self.deliver(Some(packet), 0);
         }
         if self.heard.topics.take(from, order) {
             return;
         }
-        if let Some(agreement) = Agreement::decode(order) {
+        if let Some(agreement) = ConfigDigests::decode(order) {
             return self.heard.agreements.changed(from, agreement);
         }
-        if let Some(order) = handover::Notice::decode(order) {
+        if let Some(order) = handover::HandoverMessage::decode(order) {
             return self.on_hand_over(from, order);
         }
-        if let Some(message) = Message::decode(order) {
+        if let Some(message) = LeaderMessage::decode(order) {
             if !self.heard.leader_orders.take(from, message) {
                 self.metrics.count(Counter::OrdersDropped);
             }
             return;
         }
-        if let Some(order) = RemoteOrder::decode(order) {
+        if let Some(order) = RemoteCommand::decode(order) {
             if !self.heard.remote_orders.take(order) {
                 self.metrics.count(Counter::OrdersDropped);
             }
             return;
         }
-        if let Some(StillThere(ids)) = StillThere::decode(order) {
+        if let Some(EchoAnswered(ids)) = EchoAnswered::decode(order) {
             return self.table.published().signs.note(ids);
         }
         if let Some(networks) = host_addresses::decode(order) {
             return self.heard.hosts.set(from, networks);
         }
-        if let Some(knock) = Knock::decode(order) {
-            return self.heard.knocks.heard(from, knock);
+        if let Some(knock) = JoinRequest::decode(order) {
+            return self.heard.knocks.record(from, knock);
         }
         if let Some(is_taken) = self.heard.inquiries.take(from, order) {
             return self.metrics.add(Counter::OrdersDropped, u64::from(!is_taken));
         }
-        if traces::take(&self.table.published().tracer, from, order) || self.heard.trunks.take(from, order) {
+        if traces::handle_message(&self.table.published().tracer, from, order)
+            || self.heard.trunks.take(from, order)
+        {
             return;
         }
-        let told = call_history::decode(order).map(|record| Event::Told(record.to_vec()));
-        let told = told.or_else(|| Some(Event::Forget(call_history::decode_forget(order)?.to_vec(), None)));
+        let told = call_history::decode(order).map(|record| HistoryEvent::Told(record.to_vec()));
+        let told = told.or_else(|| {
+            Some(HistoryEvent::Forget(
+                call_history::decode_forget(order)?.to_vec(),
+                None,
+            ))
+        });
         if let Some(event) = told {
             return self.table.published().calls_over.note(&self.metrics, event);
         }
@@ -119,17 +128,17 @@ impl Incoming {
         }
     }
 
-    fn on_probe(&self, from: NodeId, octets: Vec<u8>) {
-        self.heard.frozen.note_probe(clock::since_boot(), from);
+    fn on_heartbeat(&self, from: NodeId, octets: Vec<u8>) {
+        self.heard.frozen.record_heartbeat(clock::since_boot(), from);
         self.heard.stand_ins.note(clock::since_boot(), from, &octets);
         self.table.from_peer(FromPeer::Probe(from, octets));
     }
 
-    fn on_hand_over(&self, from: NodeId, order: handover::Notice) {
+    fn on_hand_over(&self, from: NodeId, order: handover::HandoverMessage) {
         match order {
-            handover::Notice::Stopping => self.heard.set_stopping(from, true),
-            handover::Notice::Drained => self.heard.drained.store(true, Relaxed),
-            handover::Notice::HandOver(order) => {
+            handover::HandoverMessage::Stopping => self.heard.set_stopping(from, true),
+            handover::HandoverMessage::Drained => self.heard.drained.store(true, Relaxed),
+            handover::HandoverMessage::HandOver(order) => {
                 if self.heard.hand_overs.try_send(order).is_err() {
                     tracing::warn!(
                         target: LOG_TARGET,
@@ -142,7 +151,7 @@ impl Incoming {
     }
 
     /// Passes an anchored session's packet directly to the packet thread of its tunnel.
-    fn on_passed(&self, Passed { tunnel, packet }: Passed) {
+    fn on_anchored_packet(&self, AnchoredPacket { tunnel, packet }: AnchoredPacket) {
         let tunnel = u16::try_from(tunnel).ok().and_then(TunnelId::new);
         let entrance = self.heard.entrance.get();
         let taken = tunnel
@@ -167,7 +176,7 @@ impl Incoming {
     }
 }
 
-impl PeerEvents for Incoming {
+impl PeerEvents for PeerDispatcher {
     fn on_frame(&self, from: NodeId, frame: Frame) {
         match frame {
             Frame::Raft(message) if replica::sender(&message) == Some(from) => {
@@ -178,11 +187,11 @@ impl PeerEvents for Incoming {
                 let spread = usize::from(relayed.from.port());
                 self.deliver(relay_codec::from_relay(relayed), spread);
             }
-            Frame::Order(order) => self.on_order(from, &order),
-            Frame::Passed(passed) => self.on_passed(passed),
+            Frame::Order(order) => self.on_member_message(from, &order),
+            Frame::Passed(passed) => self.on_anchored_packet(passed),
             Frame::Probe(octets) => {
                 self.heard.probe_ways.by_stream(clock::since_boot(), from);
-                self.on_probe(from, octets);
+                self.on_heartbeat(from, octets);
             }
             Frame::Counters(report) => self.on_totals(from, &report),
         }
@@ -190,12 +199,12 @@ impl PeerEvents for Incoming {
 
     fn on_datagram(&self, from: NodeId, octets: Vec<u8>) {
         self.heard.probe_ways.by_datagram(clock::since_boot(), from);
-        self.on_probe(from, octets);
+        self.on_heartbeat(from, octets);
     }
 
     fn on_up(&self, node: NodeId, hello: Hello) {
         self.seen().insert(node);
-        self.heard.came_up(node, hello.boot);
+        self.heard.handle_connected(node, hello.boot);
         self.heard.counters.exchange.resynchronize(node);
         self.heard.newcomer.store(true, Relaxed);
         tracing::info!(
@@ -231,20 +240,20 @@ impl PeerEvents for Incoming {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::members::config_consistency::Agreements;
+    use crate::members::config_consistency::ConfigConsistency;
     use crate::table::thread::handle;
 
     #[test]
-    fn the_end_of_a_session_is_understood_whatever_its_tunnel_is_called_and_nothing_else_is_taken_for_one() {
+    fn disconnect_command_is_never_confused_with_other_messages() {
         let metrics = Arc::new(Metrics::default());
         let (table, _end) = handle::channel(NodeId::new(1), metrics.clone());
         let (shard, mut delivered) = mpsc::channel(1);
-        let own = Agreement::decode(&[&[1_u8][..], &[0; 48]].concat()).expect("three digests");
-        let heard = Arc::new(Heard::new(Agreements::new(own, (1, 1))));
-        let incoming = Incoming::new(table, vec![shard], heard, metrics);
+        let own = ConfigDigests::decode(&[&[1_u8][..], &[0; 48]].concat()).expect("three digests");
+        let heard = Arc::new(SharedPeerState::new(ConfigConsistency::new(own, (1, 1))));
+        let incoming = PeerDispatcher::new(table, vec![shard], heard, metrics);
         let told = |order| incoming.on_frame(NodeId::new(2), Frame::Order(order));
         for tunnel in (1..=u16::MAX).filter_map(TunnelId::new) {
-            told(relay_codec::disconnect_order(tunnel, None));
+            told(relay_codec::encode_disconnect(tunnel, None));
             let ended = delivered.try_recv().ok();
             assert_eq!(ended.as_ref().and_then(relay_codec::tunnel_of), Some(tunnel));
         }
@@ -260,7 +269,7 @@ mod tests {
             .expect("not taken yet");
         let forgotten = std::iter::from_fn(|| events.try_recv().ok());
         let users = forgotten.filter_map(|event| match event {
-            Event::Forget(user, None) => String::from_utf8(user).ok(),
+            HistoryEvent::Forget(user, None) => String::from_utf8(user).ok(),
             _ => None,
         });
         assert!(users.eq(["a", "al", "bob", "anna"]));

@@ -14,9 +14,9 @@ use holdfast_management::api::{TableFailure, TableStatus};
 use holdfast_management::support::{DropTimes, Tracer};
 use holdfast_protocol::{Group, TunnelId};
 
-use crate::table::accounting_schedule::AccountingNotes;
-use crate::table::echo_checks::SignsOfLife;
-use crate::table::ended_calls::CallsOver;
+use crate::table::accounting_schedule::AccountingSchedule;
+use crate::table::echo_checks::EchoChecks;
+use crate::table::ended_calls::HistoryQueue;
 use crate::table::ride_through::RideThrough;
 
 /// The table state that any thread can read without a query.
@@ -48,13 +48,13 @@ pub struct Published {
     failure: OnceLock<TableFailure>,
     is_frozen: AtomicBool,
     /// The schedule of interim updates, and notifications of pending accounting records.
-    pub accounting: AccountingNotes,
+    pub accounting: AccountingSchedule,
     /// Whether this node rides through, and the cluster's last outage.
     pub ride_through: RideThrough,
     /// The queue of events for the call history.
-    pub calls_over: CallsOver,
+    pub calls_over: HistoryQueue,
     /// The LCP echo checks that await a reply.
-    pub signs: SignsOfLife,
+    pub signs: EchoChecks,
     /// The active subscriber traces.
     pub tracer: Tracer,
     /// When sessions last dropped packets.
@@ -88,10 +88,10 @@ impl Published {
             stopped: AtomicBool::new(false),
             failure: OnceLock::new(),
             is_frozen: AtomicBool::new(false),
-            accounting: AccountingNotes::default(),
+            accounting: AccountingSchedule::default(),
             ride_through: RideThrough::default(),
-            calls_over: CallsOver::default(),
-            signs: SignsOfLife::default(),
+            calls_over: HistoryQueue::default(),
+            signs: EchoChecks::default(),
             tracer: Tracer::default(),
             drop_times: DropTimes::default(),
         }
@@ -103,7 +103,7 @@ impl Published {
     }
 
     /// Publishes the state of a table that has just been loaded.
-    pub(crate) fn adopt(&self, table: &Table) {
+    pub(crate) fn init_from(&self, table: &Table) {
         self.set_time(table);
         self.applied.store(table.applied(), Relaxed);
         for group in Group::all() {
@@ -116,7 +116,7 @@ impl Published {
     pub(crate) fn set_time(&self, table: &Table) {
         self.table_ms.store(table.now_ms(), Relaxed);
         if self.elapsed_ms.swap(table.elapsed_ms(), Relaxed) != table.elapsed_ms() {
-            self.ride_through.follow(table);
+            self.ride_through.detect_outage(table);
         }
     }
 
@@ -155,7 +155,8 @@ impl Published {
         self.caught_up.load(Relaxed)
     }
 
-    /// Table time in milliseconds, as last applied. At least 1, even in a new table's first second: a row's time of 0 means "never".
+    /// Table time in milliseconds, as last applied. At least 1, even in a new table's first second: a row's
+    /// time of 0 means "never".
     pub fn table_ms(&self) -> u64 {
         self.table_ms.load(Relaxed).max(1)
     }

@@ -13,7 +13,7 @@ use crate::table::indexes::directory::Directory;
 use crate::table::indexes::pseudowires::{TrunkFaults, TrunkView};
 
 /// Returns the groups to hand over, keyed by the `fit` member that can serve them better.
-pub fn due(
+pub fn groups_to_move(
     directory: &Directory,
     published: &Published,
     view: &TrunkView,

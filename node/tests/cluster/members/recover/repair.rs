@@ -7,10 +7,10 @@ use std::process::{Command, Output, Stdio};
 use holdfast_host::process::Process;
 use nix::sys::signal::Signal;
 
-use crate::accounting::{INPUT_PACKETS, TERMINATE_CAUSE, radius, until_heard};
-use crate::fixture::{Site, text};
-use crate::mock_radius::{START, STOP, Server};
-use crate::single_call_lac::Line;
+use crate::accounting::{INPUT_PACKETS, TERMINATE_CAUSE, radius_section, wait_for_records};
+use crate::fixture::{TestCluster, text};
+use crate::mock_radius::{MockRadius, START, STOP};
+use crate::single_call_lac::SingleCallLac;
 use crate::subscriber_traffic;
 use crate::test_lac::connect_lac;
 
@@ -19,13 +19,13 @@ const IN_APPLY: &str = "apply:514";
 const IN_DERIVED_STATE: &str = "derive:514";
 const ADMIN_RESET: u32 = 6;
 
-fn faulty(site: &Site, node: u8, fault: &str, arguments: &[&str]) -> Command {
+fn faulty(site: &TestCluster, node: u8, fault: &str, arguments: &[&str]) -> Command {
     let mut command = site.command(&[arguments, &["--config", &format!("{node}.toml")]].concat());
     command.env("HOLDFAST_TEST_TABLE_PANIC", fault);
     command
 }
 
-fn start(site: &Site, node: u8, fault: &str) -> Process {
+fn start(site: &TestCluster, node: u8, fault: &str) -> Process {
     let log = File::create(site.path(&format!("{node}.log"))).expect("a log");
     Process::start(
         faulty(site, node, fault, &["run"])
@@ -34,14 +34,14 @@ fn start(site: &Site, node: u8, fault: &str) -> Process {
     )
 }
 
-fn recover(site: &Site, fault: &str, flags: &[&str]) -> Output {
+fn recover(site: &TestCluster, fault: &str, flags: &[&str]) -> Output {
     let arguments = [&["cluster", "recover"], flags].concat();
     faulty(site, 1, fault, &arguments)
         .output()
         .expect("the program runs")
 }
 
-fn assert_recovers(site: &Site, fault: &str, flags: &[&str]) {
+fn assert_recovers(site: &TestCluster, fault: &str, flags: &[&str]) {
     let done = recover(site, fault, &[flags, &["--force"]].concat());
     assert!(done.status.success(), "{done:?}");
 }
@@ -52,16 +52,16 @@ fn suggested(message: &str, flag: &str) -> String {
     rest.chars().take_while(char::is_ascii_digit).collect()
 }
 
-fn make_standalone(site: &Site, server: &Server) {
+fn make_standalone(site: &TestCluster, server: &MockRadius) {
     let file = site.path("1.toml");
     let member = fs::read_to_string(&file).expect("written");
     let (head, _) = member.split_once("\n[cluster]").expect("a member's file");
     let (_, tail) = member.split_once("[[pool]]").expect("a pool");
-    fs::write(file, format!("{head}\n{}[[pool]]{tail}", radius(server))).expect("written");
+    fs::write(file, format!("{head}\n{}[[pool]]{tail}", radius_section(server))).expect("written");
 }
 
 /// Opens a tunnel with one harmless call, and then places the call that makes these nodes panic.
-fn poison(site: &Site, nodes: &[u8]) {
+fn trigger_panic(site: &TestCluster, nodes: &[u8]) {
     let mut caller = connect_lac(&site.address(1), 2);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     caller.place_call(1);
@@ -73,10 +73,10 @@ fn poison(site: &Site, nodes: &[u8]) {
 }
 
 #[test]
-fn a_member_discards_the_entry_beside_frozen_members_but_not_beside_working_ones() {
-    let site = Site::new();
+fn entry_can_be_discarded_only_while_the_other_members_are_frozen() {
+    let site = TestCluster::new();
     let [first, second, third] = [1, 2, 3].map(|node| start(&site, node, IN_APPLY));
-    site.until_even(1, &[1, 2, 3]);
+    site.until_balanced(1, &[1, 2, 3]);
     first.stop(Signal::SIGKILL);
     let refused = recover(&site, IN_APPLY, &["--before", "2", "--force"]);
     assert!(
@@ -84,10 +84,10 @@ fn a_member_discards_the_entry_beside_frozen_members_but_not_beside_working_ones
         "{refused:?}"
     );
     let first = start(&site, 1, IN_APPLY);
-    site.until_whole(1, &[1, 2, 3]);
-    let mut line = Line::dial(&site, 2, 1);
+    site.until_all_groups_owned(1, &[1, 2, 3]);
+    let mut line = SingleCallLac::dial(&site, 2, 1);
     line.until_up();
-    poison(&site, &[1, 2, 3]);
+    trigger_panic(&site, &[1, 2, 3]);
     first.stop(Signal::SIGTERM);
 
     let reported = recover(&site, IN_APPLY, &["--force"]);
@@ -101,7 +101,7 @@ fn a_member_discards_the_entry_beside_frozen_members_but_not_beside_working_ones
     assert!(site.status(2).is_object(), "the frozen members still run");
     let _first = start(&site, 1, IN_APPLY);
     assert_eq!([second.end(), third.end()], [Some(1); 2]);
-    line.lead_to(&site, 1);
+    line.route_to(&site, 1);
     line.until_answered();
 }
 
@@ -111,13 +111,13 @@ fn a_standalone_node_is_repaired_and_the_dropped_sessions_get_their_stop() {
         (IN_APPLY, &["--before", "--drop-tunnel"][..]),
         (IN_DERIVED_STATE, &["--drop-tunnel"]),
     ] {
-        let site = Site::new();
-        let server = Server::start(&site.address(0));
+        let site = TestCluster::new();
+        let server = MockRadius::start(&site.address(0));
         make_standalone(&site, &server);
         let daemon = start(&site, 1, fault);
-        let mut line = subscriber_traffic::Line::dial(&site, 1, false);
-        let kept = until_heard(&site, &mut line, &server, START, 1).remove(0);
-        poison(&site, &[1]);
+        let mut line = subscriber_traffic::PingingLac::dial(&site, 1, false);
+        let kept = wait_for_records(&site, &mut line, &server, START, 1).remove(0);
+        trigger_panic(&site, &[1]);
         drop(daemon);
 
         let flags: Vec<_> = flags
@@ -132,7 +132,7 @@ fn a_standalone_node_is_repaired_and_the_dropped_sessions_get_their_stop() {
         );
         assert_recovers(&site, fault, &flags);
         let _daemon = start(&site, 1, fault);
-        for stop in until_heard(&site, &mut line, &server, STOP, 1) {
+        for stop in wait_for_records(&site, &mut line, &server, STOP, 1) {
             assert_ne!(stop.name, kept.name);
             assert_eq!(stop.number(TERMINATE_CAUSE), Some(ADMIN_RESET));
         }
@@ -142,11 +142,11 @@ fn a_standalone_node_is_repaired_and_the_dropped_sessions_get_their_stop() {
 
 #[test]
 fn the_stop_of_a_dropped_session_has_its_traffic() {
-    let site = Site::new();
-    let server = Server::start(&site.address(0));
+    let site = TestCluster::new();
+    let server = MockRadius::start(&site.address(0));
     make_standalone(&site, &server);
     let daemon = site.start(1);
-    let mut line = subscriber_traffic::Line::dial(&site, 1, false);
+    let mut line = subscriber_traffic::PingingLac::dial(&site, 1, false);
     let pings = line.ping_evenly(&site, &[1]);
     let tunnels = site.holdfast(&["tunnels", "--json", "--config", "1.toml"]);
     let tunnels: serde_json::Value = serde_json::from_slice(&tunnels.stdout).expect("JSON");
@@ -157,6 +157,6 @@ fn the_stop_of_a_dropped_session_has_its_traffic() {
         &["--drop-tunnel", &tunnels[0]["tunnel_id"].to_string()],
     );
     let _daemon = site.start(1);
-    let stop = until_heard(&site, &mut line, &server, STOP, 1).remove(0);
+    let stop = wait_for_records(&site, &mut line, &server, STOP, 1).remove(0);
     assert_eq!(stop.number(INPUT_PACKETS), Some(pings));
 }

@@ -10,7 +10,7 @@ use crate::freeradius::SECRET;
 pub const USER: &str = "r%";
 pub const PASSWORD: &str = "known to RADIUS alone";
 /// Reply attributes for every user. 60 s is the shortest interim interval.
-const GRANTED: &str = "    Class = 0x676f6c64,\n    Acct-Interim-Interval = 60\n";
+const REPLY_ATTRIBUTES: &str = "    Class = 0x676f6c64,\n    Acct-Interim-Interval = 60\n";
 /// Every Nth subscriber gets a fixed address from RADIUS, outside all pools.
 const FIXED_EVERY: u32 = 4;
 const FIRST_FIXED: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 1);
@@ -18,7 +18,7 @@ const FIXED: u32 = 70;
 /// The port of CoA and Disconnect.
 pub const COA_PORT: u16 = 3799;
 /// The number of subscribers in the SQL database.
-pub const LINES: u8 = 24;
+pub const SUBSCRIBERS: u8 = 24;
 
 /// Returns the nodes' RADIUS and CoA configuration. Local users come first, because other scenarios use them.
 pub fn sections() -> String {
@@ -38,11 +38,11 @@ pub fn users() -> String {
         );
         writeln!(
             text,
-            "{name} Cleartext-Password := \"{PASSWORD}\"\n    Framed-IP-Address = {address},\n{GRANTED}"
+            "{name} Cleartext-Password := \"{PASSWORD}\"\n    Framed-IP-Address = {address},\n{REPLY_ATTRIBUTES}"
         )
         .expect("writing to a string cannot fail");
     }
-    text + &format!("DEFAULT Cleartext-Password := \"{PASSWORD}\"\n{GRANTED}")
+    text + &format!("DEFAULT Cleartext-Password := \"{PASSWORD}\"\n{REPLY_ATTRIBUTES}")
 }
 
 pub fn name_of(subscriber: u32) -> String {
@@ -52,7 +52,7 @@ pub fn name_of(subscriber: u32) -> String {
 /// Returns the SQL pool, with two addresses per subscriber. The scenario has more logins than that, so leaked
 /// leases exhaust the pool.
 pub fn leases() -> Vec<Ipv4Addr> {
-    (1..=2 * LINES)
+    (1..=2 * SUBSCRIBERS)
         .map(|last| Ipv4Addr::new(198, 18, 9, last))
         .collect()
 }

@@ -22,7 +22,7 @@ const SWITCHED_OVERHEAD_BYTES: u64 = 20;
 pub struct Bill<'a>(Vec<&'a Record>);
 
 /// The bills by Acct-Session-Id.
-pub fn of(records: &[Record]) -> BTreeMap<&str, Bill<'_>> {
+pub fn by_session(records: &[Record]) -> BTreeMap<&str, Bill<'_>> {
     let mut bills = BTreeMap::<_, Bill<'_>>::new();
     for record in records.iter().filter(|record| record.contains_key("User-Name")) {
         bills
@@ -125,7 +125,7 @@ pub fn balances(stop: &Record, traffic: &Traffic, timeline: &Timeline) -> [Balan
     let mut is_excused = |it: &&Forwarded| {
         let spans = by_node
             .entry(it.node)
-            .or_insert_with(|| excused(timeline, it.node, ended));
+            .or_insert_with(|| unbilled_periods(timeline, it.node, ended));
         spans.iter().any(|span| span.contains(&it.at))
     };
     [
@@ -147,7 +147,7 @@ pub fn balances(stop: &Record, traffic: &Traffic, timeline: &Timeline) -> [Balan
 }
 
 /// The periods whose traffic through `node` may be missing from the bill of a session that ended at `ended`.
-fn excused(timeline: &Timeline, node: u8, ended: Duration) -> Vec<Span> {
+fn unbilled_periods(timeline: &Timeline, node: u8, ended: Duration) -> Vec<Span> {
     let with_interval = |span: &Span| span.start.saturating_sub(INTERVAL)..span.end;
     let (failures, sick) = (
         timeline.failures(node),

@@ -6,12 +6,12 @@ use std::sync::mpsc::{self, Receiver, TryRecvError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use holdfast_host::command::own_program;
+use holdfast_host::command::current_executable;
 
 use super::service_checks::LOGIN_LIMIT;
 use super::timeline::Span;
 use crate::cluster::error::Result;
-use crate::cluster::topology::{Bed, CORE};
+use crate::cluster::topology::{CORE, ChaosLab};
 use crate::load_generator::{Command, HangUp, Plan, SessionState, Simulator};
 
 /// The names of the users and of the LACs start with this.
@@ -50,7 +50,7 @@ enum Phase {
 
 impl Canaries {
     /// Each `round` has its own users, and therefore its own graphs.
-    pub fn start(bed: &Bed, origin: Instant, round: u64) -> Result<Self> {
+    pub fn start(bed: &ChaosLab, origin: Instant, round: u64) -> Result<Self> {
         let prefix = format!("{CANARY}{round}-");
         let plan = Plan {
             lacs: LACS,
@@ -64,8 +64,9 @@ impl Canaries {
             seed: round,
             ..bed.plan()
         };
-        let mut simulator = Simulator::spawn_by(bed.lac.command(own_program()), &bed.with_version(plan))?;
-        simulator.ask(&Command::Probe {
+        let mut simulator =
+            Simulator::spawn_by(bed.lac.command(current_executable()), &bed.with_version(plan))?;
+        simulator.request(&Command::Probe {
             interval_ms: 0,
             repeat_ms: RETRANSMIT_MS,
         })?;
@@ -137,7 +138,7 @@ fn redial(
             };
             *phase = Phase::Dialling { since, attempt: now };
             if matches!(session.state, SessionState::Open | SessionState::Pending) {
-                simulator.ask(&Command::HangUp {
+                simulator.request(&Command::HangUp {
                     from: session.subscriber,
                     sessions: Some(1),
                     by: HangUp::Disconnect,

@@ -13,7 +13,7 @@ use super::meter::Meter;
 use super::timeline::{Process, State, Timeline};
 use crate::cluster::error::Result;
 use crate::cluster::mesh::Mesh;
-use crate::cluster::radius_relay::Relay;
+use crate::cluster::radius_relay::RadiusRelay;
 use crate::ethernet::Port;
 use crate::namespace::Namespace;
 
@@ -25,7 +25,7 @@ const IPV4: [u8; 2] = [0x08, 0x00];
 
 /// The state of the nodes and the RADIUS server, which the lab updates and the recorder samples.
 #[derive(Clone, Debug, Default)]
-pub struct Faults(Arc<Mutex<Registry>>);
+pub struct FaultRegistry(Arc<Mutex<Registry>>);
 
 #[derive(Debug, Default)]
 struct Registry {
@@ -35,7 +35,7 @@ struct Registry {
     pinned: Option<u8>,
 }
 
-impl Faults {
+impl FaultRegistry {
     /// Records a RADIUS outage for all nodes. Not needed for outages caused by the relay's `hold`.
     pub fn set_radius_down(&self, is_down: bool) {
         lock(&self.0).is_radius_down = is_down;
@@ -62,7 +62,9 @@ impl Faults {
             ..State::default()
         };
         for (node, (pid, ailments)) in &registry.members {
-            let process = pid.map_or(Process::Stopped, |pid| child_of(pid).unwrap_or(Process::Crashed));
+            let process = pid.map_or(Process::Stopped, |pid| {
+                daemon_state(pid).unwrap_or(Process::Crashed)
+            });
             state.members.insert(*node, process);
             state.sick.extend(ailments.exists().then_some(node));
         }
@@ -71,7 +73,7 @@ impl Faults {
 }
 
 /// Returns the state of the daemon, which is the child of the supervising process `parent`.
-fn child_of(parent: u32) -> Option<Process> {
+fn daemon_state(parent: u32) -> Option<Process> {
     let children = fs::read_to_string(format!("/proc/{parent}/task/{parent}/children")).ok()?;
     let pid = children.split_whitespace().next()?.parse().ok()?;
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
@@ -114,9 +116,9 @@ pub struct Recorder {
 }
 
 impl Recorder {
-    pub fn start(faults: Faults, mesh: &Mesh, relay: &Relay) -> Result<Self> {
+    pub fn start(faults: FaultRegistry, mesh: &Mesh, relay: &RadiusRelay) -> Result<Self> {
         let (origin, recording) = (Instant::now(), Arc::<Mutex<Recording>>::default());
-        let (cuts, is_held) = (mesh.watch_cuts(), relay.watch_logins_held());
+        let (cuts, is_held) = (mesh.watch_partitions(), relay.watch_logins_held());
         let (shared, (stop, stopped)) = (recording.clone(), mpsc::channel());
         let thread = std::thread::Builder::new()
             .name("recorder".into())

@@ -32,7 +32,7 @@ pub fn false_loss(bins: &[Measurement]) -> Vec<String> {
 
 /// The tunnels, sessions and status of one node.
 #[derive(Debug, Default)]
-pub struct Holdings {
+pub struct NodeResources {
     pub tunnels: Vec<TunnelInfo>,
     pub sessions: Vec<SessionInfo>,
     pub status: StatusReport,
@@ -40,7 +40,7 @@ pub struct Holdings {
 
 /// Lists the resources that a node should have released. `has_left` returns whether a tunnel's LAC has closed
 /// it; the sites and the real client stay connected.
-pub fn leftovers(held: &Holdings, has_left: impl Fn(&TunnelInfo) -> bool) -> Vec<String> {
+pub fn leftovers(held: &NodeResources, has_left: impl Fn(&TunnelInfo) -> bool) -> Vec<String> {
     let (staying, left): (Vec<_>, Vec<_>) = held
         .tunnels
         .iter()

@@ -6,7 +6,7 @@ use holdfast_management::api::{Measurement, PoolStatus, SessionInfo, TunnelInfo}
 
 use super::billing;
 use super::meter::{Flow, Forwarded, Meter, Traffic};
-use super::service_checks::{self, Holdings};
+use super::service_checks::{self, NodeResources};
 use super::timeline::{Process, State, Timeline};
 use crate::cluster::CORE;
 use crate::freeradius::Record;
@@ -18,7 +18,7 @@ type Fault = fn(&mut State);
 
 const NONE: Fault = |_| {};
 const CRASH: Fault = |state| _ = state.members.insert(1, Process::Crashed);
-const CUT: Fault = |state| state.cuts.extend([(1, 2), (1, 3)]);
+const PARTITION: Fault = |state| state.cuts.extend([(1, 2), (1, 3)]);
 const OTHERS_CRASH: Fault = |state| state.members.extend([2, 3].map(|node| (node, Process::Crashed)));
 
 /// Three nodes, with a fault from second 40 on.
@@ -49,7 +49,7 @@ fn record(status: &str, bytes: u64) -> Record {
 }
 
 /// Returns the lowest and highest acceptable bill for one byte per second through node 1, for 100 seconds.
-fn accepted(timeline: &Timeline) -> (u64, u64) {
+fn acceptable_range(timeline: &Timeline) -> (u64, u64) {
     let forwarded = (0..100)
         .map(|second| Forwarded {
             at: second * SECOND,
@@ -78,25 +78,25 @@ fn accepted(timeline: &Timeline) -> (u64, u64) {
 #[test]
 fn a_bill_is_exact_unless_its_own_node_fails() {
     let stop: Fault = |state| _ = state.members.insert(1, Process::Stopped);
-    for fault in [NONE, CUT, OTHERS_CRASH, stop] {
-        assert_eq!(accepted(&timeline(fault, 60)), (100, 100));
+    for fault in [NONE, PARTITION, OTHERS_CRASH, stop] {
+        assert_eq!(acceptable_range(&timeline(fault, 60)), (100, 100));
     }
-    assert_eq!(accepted(&timeline(OTHERS_CRASH, 150)), (100, 100));
+    assert_eq!(acceptable_range(&timeline(OTHERS_CRASH, 150)), (100, 100));
 }
 
 #[test]
-fn a_failure_excuses_one_interval_unless_the_node_is_still_away() {
-    assert_eq!(accepted(&timeline(CRASH, 60)), (91, 100));
+fn failure_may_lose_one_interval_or_more_while_node_is_unreachable() {
+    assert_eq!(acceptable_range(&timeline(CRASH, 60)), (91, 100));
     assert_eq!(
-        accepted(&timeline(|state| _ = state.sick.insert(1), 150)),
+        acceptable_range(&timeline(|state| _ = state.sick.insert(1), 150)),
         (92, 100)
     );
-    assert_eq!(accepted(&timeline(CUT, 150)), (33, 100));
+    assert_eq!(acceptable_range(&timeline(PARTITION, 150)), (33, 100));
 }
 
 #[test]
 fn counters_must_not_decrease_and_a_stop_needs_its_start() {
-    let found = |records: &[Record]| billing::of(records)["1"].inconsistencies();
+    let found = |records: &[Record]| billing::by_session(records)["1"].inconsistencies();
     let mut records = [record("Start", 0), record("Interim-Update", 9), record("Stop", 8)];
     assert_eq!(found(&records), ["Acct-Input-Octets decreases: [9, 8]"]);
     records[2].insert("Acct-Input-Gigawords".into(), "1".into());
@@ -105,7 +105,7 @@ fn counters_must_not_decrease_and_a_stop_needs_its_start() {
 }
 
 #[test]
-fn the_meter_tells_offered_from_forwarded_pings() {
+fn meter_distinguishes_offered_from_forwarded_pings() {
     let (label, mut meter) = (
         Label {
             nas_port: 5,
@@ -135,16 +135,16 @@ fn the_meter_tells_offered_from_forwarded_pings() {
 }
 
 #[test]
-fn only_a_lost_quorum_or_server_excuses_a_slow_login() {
+fn login_delay_excludes_only_quorum_and_radius_outages() {
     let delay =
         |fault| service_checks::login_delay(&(35 * SECOND..100 * SECOND), &timeline(fault, 90)).as_secs();
-    assert_eq!([NONE, CRASH, CUT].map(delay), [65; 3]);
+    assert_eq!([NONE, CRASH, PARTITION].map(delay), [65; 3]);
     let (no_server, no_disks): (Fault, Fault) = (|it| it.is_radius_down = true, |it| it.sick.extend([1, 2]));
     assert_eq!([OTHERS_CRASH, no_server, no_disks].map(delay), [10; 3]);
 }
 
 #[test]
-fn a_gap_in_a_graph_is_true_and_a_loss_is_not() {
+fn graph_may_have_gaps_but_no_false_loss() {
     let bins = [(0, 0), (100, 0), (100, 1)].map(|(probes, lost)| Measurement {
         probes,
         lost,
@@ -157,8 +157,8 @@ fn a_gap_in_a_graph_is_true_and_a_loss_is_not() {
 }
 
 #[test]
-fn only_a_lac_that_stays_may_hold_anything() {
-    let mut held = Holdings::default();
+fn resources_of_disconnected_lacs_are_reported_as_leaks() {
+    let mut held = NodeResources::default();
     held.tunnels.push(TunnelInfo {
         state: "established".into(),
         peer: "lac".into(),

@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::process::Stdio;
 
-use super::Bed;
+use super::ChaosLab;
 use super::network::host;
 use crate::cluster::error::Result;
 use crate::cluster::{membership, mesh};
@@ -15,27 +15,27 @@ use crate::node_config;
 use crate::process::ProcessGroup;
 
 /// Host number of the non-member namespace on the cluster network.
-const STRANGERS_ADDRESS: u8 = 250;
+const OUTSIDER_HOST: u8 = 250;
 
 /// A host on the cluster network that is not a member.
 #[derive(Debug)]
-pub(super) struct Outside {
+pub(super) struct OutsiderHost {
     stranger: Option<ProcessGroup>,
     /// Number of foreign nodes started so far.
     serial: u32,
     namespace: Namespace,
 }
 
-impl Bed {
+impl ChaosLab {
     /// Starts a node of another cluster, with the ID `number` and this lab's nodes as its configured peers.
     ///
     /// Returns the directory of that cluster's certificates.
-    pub fn invite_stranger(&mut self, number: u8) -> Result<PathBuf> {
+    pub fn start_foreign_node(&mut self, number: u8) -> Result<PathBuf> {
         let common = self.common.clone();
         let mut members: BTreeMap<u8, Ipv4Addr> =
             self.nodes.keys().map(|id| (*id, mesh::address(*id))).collect();
-        members.insert(number, mesh::address(STRANGERS_ADDRESS));
-        let outside = self.outside()?;
+        members.insert(number, mesh::address(OUTSIDER_HOST));
+        let outside = self.outsider_host()?;
         outside.serial += 1;
         let name = format!("strangers{}", outside.serial);
         let folder = common.folder.join(&name);
@@ -63,22 +63,22 @@ impl Bed {
         Ok(folder)
     }
 
-    pub fn dismiss_stranger(&mut self) {
+    pub fn stop_foreign_node(&mut self) {
         if let Some(outside) = &mut self.outside {
             outside.stranger = None;
         }
     }
 
     /// Runs `work` in the namespace of the non-member host.
-    pub fn beside(&mut self, work: impl FnOnce() -> std::io::Result<()> + Send) -> Result<()> {
-        Ok(self.outside()?.namespace.enter(work)??)
+    pub fn run_as_outsider(&mut self, work: impl FnOnce() -> std::io::Result<()> + Send) -> Result<()> {
+        Ok(self.outsider_host()?.namespace.enter(work)??)
     }
 
-    fn outside(&mut self) -> Result<&mut Outside> {
+    fn outsider_host(&mut self) -> Result<&mut OutsiderHost> {
         if self.outside.is_none() {
             let namespace = host("outside")?;
-            self.mesh.connect(STRANGERS_ADDRESS, &namespace)?;
-            self.outside = Some(Outside {
+            self.mesh.connect(OUTSIDER_HOST, &namespace)?;
+            self.outside = Some(OutsiderHost {
                 stranger: None,
                 serial: 0,
                 namespace,

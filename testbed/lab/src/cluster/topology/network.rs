@@ -1,13 +1,13 @@
 //! Creates the namespaces and the links between them.
 
-use super::{Bed, CORE, CORE6, router6};
+use super::{CORE, CORE6, ChaosLab, router6};
 use crate::cluster::error::{Error, Result};
 use crate::cluster::mesh;
 use crate::cluster::node::Node;
 use crate::namespace::Namespace;
 use crate::topology::Veth;
 
-impl Bed {
+impl ChaosLab {
     /// Creates the namespace, links and configuration of a node, without starting it.
     pub(super) fn add_node(&mut self, id: u8, sections: &str, witness: bool) -> Result<()> {
         let namespace = host(&format!("n{id}"))?;
@@ -87,7 +87,7 @@ pub(super) fn connect(lac: &Namespace, r1: &Namespace, r2: &Namespace, core: &Na
 }
 
 /// Links the two routers and gives each a route to the other side.
-pub(super) fn join(r1: &Namespace, r2: &Namespace) -> Result<()> {
+pub(super) fn link_routers(r1: &Namespace, r2: &Namespace) -> Result<()> {
     link([(r1, "r2"), (r2, "r1")], ["10.30.0.1/24", "10.30.0.2/24"])?;
     r1.ip("route add default via 10.30.0.2")?;
     r2.ip("route add 10.10.0.0/16 via 10.30.0.1")?;

@@ -2,12 +2,12 @@
 
 use std::time::Instant;
 
-use super::{ANYCAST, Bed, POLL, POOL, ROUTES_LIMIT};
+use super::{ANYCAST, CONVERGENCE_TIMEOUT, ChaosLab, POLL_INTERVAL, POOL};
 use crate::cluster::error::{Error, Result};
 use crate::cluster::node::Node;
 use crate::cluster::router::Router;
 
-impl Bed {
+impl ChaosLab {
     /// The router towards the LACs (1) or towards the core (2).
     pub fn router(&self, number: u8) -> &Router {
         &self.routers[usize::from(number - 1)]
@@ -21,7 +21,7 @@ impl Bed {
     /// Waits until both routers send to every node that runs.
     pub fn wait_routes(&mut self) -> Result<()> {
         let wanted = self.announcing();
-        let deadline = Instant::now() + ROUTES_LIMIT;
+        let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
         loop {
             let seen = [
                 self.router(1).nodes_for(&ANYCAST.to_string())?,
@@ -36,7 +36,7 @@ impl Bed {
                     "the routers send to the nodes {seen:?}, not to {wanted}\n{neighbours}"
                 )));
             }
-            std::thread::sleep(POLL);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
@@ -73,7 +73,7 @@ impl Bed {
     }
 
     /// Sets the link between the two routers up or down, if it exists.
-    pub fn set_link_of_routers(&self, up: bool) -> Result<()> {
+    pub fn set_inter_router_link(&self, up: bool) -> Result<()> {
         let [r1, r2] = self.routers.each_ref().map(|router| &router.namespace);
         match (self.apart, up) {
             (true, _) => {}

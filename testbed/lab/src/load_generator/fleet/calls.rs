@@ -10,28 +10,28 @@ use holdfast_protocol::message::Iccn;
 
 use super::super::channel::Tag;
 use super::super::ppp::{self, Client, Context, Phase};
-use super::super::protocol::{Event, Moment, SessionState};
-use super::super::tunnel::{Happening, State};
+use super::super::protocol::{Event, Milestone, SessionState};
+use super::super::tunnel::{State, TunnelEvent};
 use super::Fleet;
 
 /// Downstream rate that the LACs report, in bit/s.
 const TX_SPEED: u32 = 100_000_000;
 
 impl Fleet {
-    pub(super) fn handle_happening(&mut self, now: Duration, index: u32, happening: Happening) {
+    pub(super) fn handle_tunnel_event(&mut self, now: Duration, index: u32, happening: TunnelEvent) {
         match happening {
-            Happening::Up => self.tunnel_up(index),
-            Happening::Down { reason, stuck } => self.tunnel_down(now, index, &reason, stuck),
-            Happening::Closed => self.reopen_if_wanted(now, index),
-            Happening::Acknowledged(tag) => self.note_acknowledged(now, index, tag),
-            Happening::CallTaken {
+            TunnelEvent::Up => self.tunnel_up(index),
+            TunnelEvent::Down { reason, stuck } => self.tunnel_down(now, index, &reason, stuck),
+            TunnelEvent::Closed => self.reopen_if_wanted(now, index),
+            TunnelEvent::Acknowledged(tag) => self.note_acknowledged(now, index, tag),
+            TunnelEvent::CallTaken {
                 subscriber,
                 session,
                 peer,
             } => {
-                self.call_taken(now, subscriber, session, peer);
+                self.call_accepted(now, subscriber, session, peer);
             }
-            Happening::CallEnded { subscriber, reason } => self.call_ended(now, subscriber, Some(reason)),
+            TunnelEvent::CallEnded { subscriber, reason } => self.call_ended(now, subscriber, Some(reason)),
         }
     }
 
@@ -62,7 +62,7 @@ impl Fleet {
         } else {
             self.drive_client(now, index, |client, ctx| client.handle_frame(ctx, frame));
         }
-        self.remind_subscriber(index);
+        self.schedule_subscriber_timer(index);
     }
 
     /// Runs a step of a subscriber's client, sends its frames and acts on its event.
@@ -88,15 +88,15 @@ impl Fleet {
         };
         let event = step(client, &mut ctx);
         let moments = [
-            (!held && client.holds(), Moment::Held),
+            (!held && client.holds(), Milestone::Held),
             (
                 before == Phase::Authenticate && client.phase() == Phase::Network,
-                Moment::Authenticated,
+                Milestone::Authenticated,
             ),
         ];
         let tunnel = self.subscribers[index as usize].tunnel;
         for (_, moment) in moments.into_iter().filter(|(came, _)| *came) {
-            self.note_moment(tunnel, moment);
+            self.count_milestone(tunnel, moment);
         }
         for frame in frames.drain(..) {
             self.send_frame(index, &frame);
@@ -113,7 +113,7 @@ impl Fleet {
             ppp::Event::Renegotiated => self.renegotiated(now, index),
             ppp::Event::Acknowledged => {
                 let tunnel = self.subscribers[index as usize].tunnel;
-                self.note_moment(tunnel, Moment::AddressAcknowledged);
+                self.count_milestone(tunnel, Milestone::AddressAcknowledged);
             }
             ppp::Event::EchoAnswered => self.note_echo_answered(index),
             ppp::Event::Terminated => self.disconnect(now, index, Some("LCP Terminate-Request".into())),
@@ -153,14 +153,14 @@ impl Fleet {
     }
 
     fn note_acknowledged(&mut self, now: Duration, index: u32, tag: Tag) {
-        self.note_moment(index, Moment::ControlAcknowledged);
+        self.count_milestone(index, Milestone::ControlAcknowledged);
         match tag {
-            Tag::Connect => self.note_moment(index, Moment::CallConnected),
-            Tag::Clear => self.note_moment(index, Moment::CallCleared),
+            Tag::Connect => self.count_milestone(index, Milestone::CallConnected),
+            Tag::Clear => self.count_milestone(index, Milestone::CallCleared),
             Tag::Hello | Tag::Call(_) | Tag::Plain => {}
         }
         if tag == Tag::Hello {
-            self.note_moment(index, Moment::HelloAcknowledged);
+            self.count_milestone(index, Milestone::HelloAcknowledged);
             self.note_hello_answered(index);
             if let Some(mark) = &mut self.mark {
                 mark.note_hello_answered(index, now);
@@ -168,9 +168,9 @@ impl Fleet {
         }
     }
 
-    fn call_taken(&mut self, now: Duration, index: u32, session: SessionId, peer: SessionId) {
+    fn call_accepted(&mut self, now: Duration, index: u32, session: SessionId, peer: SessionId) {
         let (eager, proxy, sequencing) = (self.plan.eager, self.plan.proxy, self.plan.sequencing);
-        self.note_moment(self.subscribers[index as usize].tunnel, Moment::CallTaken);
+        self.count_milestone(self.subscribers[index as usize].tunnel, Milestone::CallTaken);
         let subscriber = &mut self.subscribers[index as usize];
         let tunnel = subscriber.tunnel;
         let Some(call) = subscriber
@@ -212,11 +212,11 @@ impl Fleet {
             self.send_frame(index, &frame);
         }
         self.frames = frames;
-        self.remind_subscriber(index);
+        self.schedule_subscriber_timer(index);
     }
 
     fn opened(&mut self, now: Duration, index: u32, address: Ipv4Addr) {
-        self.note_moment(self.subscribers[index as usize].tunnel, Moment::Opened);
+        self.count_milestone(self.subscribers[index as usize].tunnel, Milestone::Opened);
         let interval = self.ping_interval(index);
         let subscriber = &mut self.subscribers[index as usize];
         let Some(call) = &mut subscriber.call else { return };

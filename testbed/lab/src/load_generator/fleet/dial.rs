@@ -114,7 +114,7 @@ impl Fleet {
         self.counts.retransmitted += tunnel.retransmitted();
         tunnel.remote = self.plan.target;
         tunnel.open(now, &self.traits[usize::from(lac)], local, challenge);
-        tunnel.set_repeat(self.repeat);
+        tunnel.set_retransmit_interval(self.repeat);
         self.flush_tunnel(now, index);
     }
 
@@ -164,7 +164,7 @@ impl Fleet {
                     self.call_ended(now, index, None);
                 }
             }
-            self.remind_subscriber(index);
+            self.schedule_subscriber_timer(index);
         }
     }
 
@@ -184,7 +184,7 @@ impl Fleet {
     }
 
     /// Discards the state of tunnels without notifying the LNS, as if their LAC had lost power.
-    pub fn vanish(&mut self, now: Duration, tunnels: Option<u32>) {
+    pub fn drop_tunnels_silently(&mut self, now: Duration, tunnels: Option<u32>) {
         let count = tunnels.unwrap_or(u32::MAX).min(self.tunnels.len() as u32);
         for index in 0..count {
             self.counts.tunnels_open -= u64::from(self.is_tunnel_up(index));
@@ -192,7 +192,7 @@ impl Fleet {
             self.forget_tunnel_id(index);
             let tunnel = &mut self.tunnels[index as usize];
             self.counts.retransmitted += tunnel.retransmitted();
-            tunnel.vanish();
+            tunnel.reset();
         }
     }
 

@@ -7,39 +7,39 @@ use holdfast_ppp_client::packet;
 
 use super::super::label::Label;
 use super::super::ppp;
-use super::super::protocol::{Checked, Event, SessionState};
+use super::super::protocol::{Event, LivenessResult, SessionState};
 use super::super::subscriber::{CHECK_SEQUENCE, CheckState};
 use super::Fleet;
 
 /// Payload bytes of a ping.
-const PAYLOAD: usize = 32;
+const PING_PAYLOAD_LEN: usize = 32;
 /// Interval at which a liveness check repeats unanswered requests.
-const REPEAT: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A separate ping interval for the first `sessions` subscribers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Fast {
+pub struct FastPing {
     pub sessions: u32,
     pub interval: Duration,
 }
 
 /// A liveness check in progress.
 #[derive(Debug)]
-pub struct Check {
+pub struct LivenessCheck {
     deadline: Duration,
     repeat: Duration,
     tunnels: Vec<u32>,
     sessions: Vec<u32>,
-    result: Checked,
+    result: LivenessResult,
 }
 
-impl Check {
+impl LivenessCheck {
     pub fn poll_timeout(&self) -> Duration {
         self.deadline.min(self.repeat)
     }
 
     fn is_complete(&self) -> bool {
-        let Checked {
+        let LivenessResult {
             tunnels_asked,
             tunnels_answered,
             sessions_asked,
@@ -59,7 +59,7 @@ impl Fleet {
         now: Duration,
         interval_ms: u64,
         host: Option<std::net::Ipv4Addr>,
-        fast: Fast,
+        fast: FastPing,
     ) {
         self.plan.ping_interval_ms = interval_ms;
         self.plan.ping_host = host;
@@ -76,7 +76,7 @@ impl Fleet {
             if !interval.is_zero() && call.is_open() {
                 call.ping.next = Some(now + offset);
             }
-            self.remind_subscriber(index);
+            self.schedule_subscriber_timer(index);
         }
     }
 
@@ -144,7 +144,7 @@ impl Fleet {
     }
 
     /// Starts a liveness check: a HELLO on every tunnel, and an LCP echo and a ping in every open session.
-    /// The `Checked` event follows after `within` at the latest.
+    /// The `LivenessResult` event follows after `within` at the latest.
     pub fn start_check(&mut self, now: Duration, within: Duration) {
         let tunnels: Vec<u32> = (0..self.tunnels.len() as u32)
             .filter(|&index| self.is_tunnel_up(index))
@@ -163,12 +163,12 @@ impl Fleet {
                 };
             }
         }
-        let result = Checked {
+        let result = LivenessResult {
             tunnels_asked: tunnels.len() as u64,
             sessions_asked: sessions.len() as u64,
-            ..Checked::default()
+            ..LivenessResult::default()
         };
-        self.check = Some(Check {
+        self.check = Some(LivenessCheck {
             deadline: now + within,
             repeat: now,
             tunnels,
@@ -191,9 +191,9 @@ impl Fleet {
             return;
         }
         if now >= check.repeat {
-            check.repeat = now + REPEAT;
+            check.repeat = now + RETRY_INTERVAL;
             for &index in &check.sessions {
-                self.ask_session(now, index);
+                self.probe_session(now, index);
             }
         }
         self.check = Some(check);
@@ -229,7 +229,7 @@ impl Fleet {
         }
     }
 
-    fn ask_session(&mut self, now: Duration, index: u32) {
+    fn probe_session(&mut self, now: Duration, index: u32) {
         let Some(call) = &self.subscribers[index as usize].call else {
             return;
         };
@@ -258,7 +258,7 @@ impl Fleet {
         let Some(target) = host.or(client.server()) else {
             return;
         };
-        let mut packet = echo_request(client.address(), target, index as u16, sequence, PAYLOAD);
+        let mut packet = echo_request(client.address(), target, index as u16, sequence, PING_PAYLOAD_LEN);
         if let Some((peer_tunnel, peer_session)) = tunnel.peer().zip(call.peer) {
             let join = |tunnel: u16, session: u16| u32::from(tunnel) << 16 | u32::from(session);
             let (nas_port, serial) = (join(peer_tunnel.get(), peer_session.get()), call.serial);
@@ -279,7 +279,7 @@ impl Fleet {
         }
         for index in 0..self.subscribers.len() as u32 {
             self.drive_client(now, index, ppp::Client::release);
-            self.remind_subscriber(index);
+            self.schedule_subscriber_timer(index);
         }
     }
 }

@@ -9,7 +9,7 @@ use super::calls::millis;
 
 /// The start of an outage measurement, and each tunnel's progress since then.
 #[derive(Debug)]
-pub struct Mark {
+pub struct OutageMark {
     at: Duration,
     sessions: u64,
     /// Indexed like the fleet's tunnels.
@@ -26,7 +26,7 @@ struct TunnelMark {
     opened: Option<Duration>,
 }
 
-impl Mark {
+impl OutageMark {
     pub fn note_hello_sent(&mut self, tunnel: u32, now: Duration) {
         self.tunnels[tunnel as usize].hello_sent |= now >= self.at;
     }
@@ -72,7 +72,7 @@ impl Fleet {
             was_up: self.is_tunnel_up(index),
             ..TunnelMark::default()
         });
-        self.mark = Some(Mark {
+        self.mark = Some(OutageMark {
             at: now,
             sessions,
             tunnels: tunnels.collect(),

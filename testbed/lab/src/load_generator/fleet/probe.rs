@@ -25,7 +25,7 @@ impl Fleet {
         self.repeat = repeat;
         self.tunnels
             .iter_mut()
-            .for_each(|tunnel| tunnel.set_repeat(repeat));
+            .for_each(|tunnel| tunnel.set_retransmit_interval(repeat));
         self.prober = interval.map(|interval| Prober {
             interval,
             next: now,

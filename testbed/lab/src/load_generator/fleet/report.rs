@@ -49,11 +49,11 @@ pub struct Counts {
 
 impl Counts {
     pub fn failed(&mut self, reason: &str) {
-        note(&mut self.failures, reason);
+        count_reason(&mut self.failures, reason);
     }
 
     pub fn lost(&mut self, reason: &str) {
-        note(&mut self.losses, reason);
+        count_reason(&mut self.losses, reason);
     }
 }
 
@@ -192,7 +192,7 @@ impl Fleet {
     }
 }
 
-fn note(reasons: &mut BTreeMap<String, u64>, reason: &str) {
+fn count_reason(reasons: &mut BTreeMap<String, u64>, reason: &str) {
     let known = reasons.contains_key(reason) || reasons.len() < MAX_REASONS;
     *reasons
         .entry(if known {

@@ -9,13 +9,13 @@ use super::*;
 
 const STEP: Duration = Duration::from_millis(5);
 
-struct World {
+struct Fixture {
     fleet: Fleet,
     lns: TinyLns,
     now: Duration,
 }
 
-impl World {
+impl Fixture {
     fn new(plan: Plan) -> Self {
         Self {
             fleet: Fleet::new(plan),
@@ -48,7 +48,7 @@ impl World {
         }
     }
 
-    fn dialled(plan: Plan) -> Self {
+    fn with_open_sessions(plan: Plan) -> Self {
         let sessions = plan.sessions;
         let mut world = Self::new(plan);
         world.fleet.dial(world.now, sessions, None, None);
@@ -71,7 +71,7 @@ fn plan() -> Plan {
 
 #[test]
 fn subscribers_dial_and_ping() {
-    let mut world = World::dialled(plan());
+    let mut world = Fixture::with_open_sessions(plan());
     world.run(Duration::from_secs(2));
     let report = world.fleet.report(world.now);
     assert_eq!(
@@ -102,8 +102,8 @@ fn subscribers_dial_and_ping() {
 }
 
 #[test]
-fn set_ups_are_paced() {
-    let mut world = World::new(plan());
+fn call_setups_are_paced() {
+    let mut world = Fixture::new(plan());
     world.fleet.dial(world.now, 100, Some(20.0), None);
     world.run(Duration::from_secs(2));
     let asked = world.fleet.report(world.now).sessions_asked;
@@ -111,8 +111,8 @@ fn set_ups_are_paced() {
 }
 
 #[test]
-fn a_check_finds_everything_alive_and_then_everything_dead() {
-    let mut world = World::dialled(plan());
+fn liveness_check_distinguishes_a_live_lns_from_a_dead_one() {
+    let mut world = Fixture::with_open_sessions(plan());
     world.fleet.start_check(world.now, Duration::from_secs(3));
     world.run(Duration::from_secs(1));
     let Some(Event::Checked(checked)) = world.fleet.poll_event() else {
@@ -148,7 +148,7 @@ fn a_check_finds_everything_alive_and_then_everything_dead() {
 
 #[test]
 fn a_configure_request_on_an_open_session_is_a_renegotiation() {
-    let mut world = World::dialled(plan());
+    let mut world = Fixture::with_open_sessions(plan());
     // An exact copy of the request that opened LCP. An unimpaired network cannot have duplicated it.
     world.lns.send_to_all(&[
         0xff, 3, 0xc0, 0x21, 1, 1, 0, 14, 3, 4, 0xc0, 0x23, 5, 6, 0xde, 0xad, 0xbe, 0xef,
@@ -167,7 +167,7 @@ fn a_configure_request_on_an_open_session_is_a_renegotiation() {
 
 #[test]
 fn a_terminate_request_loses_the_session() {
-    let mut world = World::dialled(plan());
+    let mut world = Fixture::with_open_sessions(plan());
     world.lns.send_to_all(&[0xff, 3, 0xc0, 0x21, 5, 9, 0, 4]);
     world.run(Duration::from_secs(1));
     let report = world.fleet.report(world.now);
@@ -185,8 +185,8 @@ fn a_terminate_request_loses_the_session() {
 }
 
 #[test]
-fn hang_up_redial_close_and_vanish_lose_nothing() {
-    let mut world = World::dialled(plan());
+fn intentional_hang_ups_are_not_counted_as_lost_sessions() {
+    let mut world = Fixture::with_open_sessions(plan());
     world.fleet.hang_up(world.now, 10, Some(30), HangUp::Disconnect);
     world.fleet.hang_up(world.now, 10, Some(30), HangUp::Terminate);
     world.run(Duration::from_secs(10));
@@ -194,7 +194,7 @@ fn hang_up_redial_close_and_vanish_lose_nothing() {
     world.fleet.dial(world.now, 60, None, Some(10));
     world.run(Duration::from_secs(5));
     assert_eq!(world.fleet.report(world.now).sessions_open, 100);
-    world.fleet.vanish(world.now, Some(3));
+    world.fleet.drop_tunnels_silently(world.now, Some(3));
     world.fleet.close(world.now);
     world.run(Duration::from_secs(1));
     world.fleet.dial(world.now, 100, None, None);
@@ -217,11 +217,11 @@ fn hang_up_redial_close_and_vanish_lose_nothing() {
 
 #[test]
 fn held_acknowledgements_keep_sessions_from_opening_until_released() {
-    let mut world = World::new(plan());
+    let mut world = Fixture::new(plan());
     world.fleet.set_hold(world.now, true);
     world.fleet.dial(world.now, 100, None, None);
     world.run(Duration::from_secs(3));
-    assert_eq!(world.fleet.moment(Moment::Held), 100);
+    assert_eq!(world.fleet.milestone_count(Milestone::Held), 100);
     assert_eq!(world.fleet.report(world.now).sessions_pending, 100);
     world.fleet.set_hold(world.now, false);
     world.run(Duration::from_secs(1));
@@ -230,7 +230,7 @@ fn held_acknowledgements_keep_sessions_from_opening_until_released() {
 
 #[test]
 fn a_dead_lns_fails_every_call() {
-    let mut world = World::new(plan());
+    let mut world = Fixture::new(plan());
     world.lns.dead = true;
     world.fleet.dial(world.now, 100, None, None);
     world.run(Duration::from_secs(32));
@@ -246,9 +246,9 @@ fn a_dead_lns_fails_every_call() {
 }
 
 #[test]
-fn a_mark_measures_the_silence_of_control_and_data_from_there_on() {
-    let mut world = World::dialled(plan());
-    let fast = Fast {
+fn control_and_data_outages_are_measured_from_the_mark() {
+    let mut world = Fixture::with_open_sessions(plan());
+    let fast = FastPing {
         sessions: 7,
         interval: Duration::from_millis(5),
     };
@@ -289,8 +289,8 @@ fn a_mark_measures_the_silence_of_control_and_data_from_there_on() {
 }
 
 #[test]
-fn new_calls_are_timed_from_the_mark_and_their_loss_does_not_count() {
-    let mut world = World::new(plan());
+fn new_calls_are_timed_from_the_mark_but_not_marked() {
+    let mut world = Fixture::new(plan());
     world.fleet.dial(world.now, 50, None, None);
     world.run(Duration::from_secs(3));
     world.fleet.mark(world.now);
@@ -315,8 +315,8 @@ fn new_calls_are_timed_from_the_mark_and_their_loss_does_not_count() {
 }
 
 #[test]
-fn moments_count_on_watched_tunnels_alone() {
-    let mut world = World::dialled(plan());
+fn milestones_are_counted_only_on_watched_tunnels() {
+    let mut world = Fixture::with_open_sessions(plan());
     let watched = world
         .fleet
         .tunnels
@@ -325,12 +325,18 @@ fn moments_count_on_watched_tunnels_alone() {
         .map(|tunnel| (tunnel.lac, tunnel.local.get()))
         .collect::<Vec<_>>();
     world.fleet.watch(Some(&watched));
-    let before = world.fleet.moment(Moment::HelloAcknowledged);
+    let before = world.fleet.milestone_count(Milestone::HelloAcknowledged);
     world.fleet.hello(world.now);
     world.run(Duration::from_millis(100));
-    assert_eq!(world.fleet.moment(Moment::HelloAcknowledged), before + 2);
+    assert_eq!(
+        world.fleet.milestone_count(Milestone::HelloAcknowledged),
+        before + 2
+    );
     world.fleet.watch(None);
     world.fleet.hello(world.now);
     world.run(Duration::from_millis(100));
-    assert_eq!(world.fleet.moment(Moment::HelloAcknowledged), before + 9);
+    assert_eq!(
+        world.fleet.milestone_count(Milestone::HelloAcknowledged),
+        before + 9
+    );
 }

@@ -20,11 +20,11 @@ use rand::rngs::StdRng;
 pub use authentication::Authentication;
 
 /// Time until an unanswered request is retransmitted (RFC 1661 §4.6).
-const RESTART: Duration = Duration::from_secs(3);
+const RESTART_INTERVAL: Duration = Duration::from_secs(3);
 /// Requests sent without an answer before the client gives up (RFC 1661 §4.6, Max-Configure).
 const MAX_TRIES: u8 = 10;
 /// How long a passive client waits for the server's first LCP request.
-const PATIENCE: Duration = Duration::from_secs(1);
+const PASSIVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Credentials and PPP options of one subscriber.
 #[derive(Clone, Debug)]
@@ -92,7 +92,7 @@ pub enum Phase {
 
 /// Negotiation state of LCP or IPCP: the client's pending request, and which requests are acknowledged.
 #[derive(Clone, Copy, Debug, Default)]
-struct Layer {
+struct NegotiationState {
     id: u8,
     tries: u8,
     ours_acknowledged: bool,
@@ -101,7 +101,7 @@ struct Layer {
     last_request: Option<(u8, u64)>,
 }
 
-impl Layer {
+impl NegotiationState {
     /// Restarts the negotiation with a new identifier. Keeps the record of the server's last request.
     fn restart(&mut self) {
         self.id = self.id.wrapping_add(1);
@@ -126,8 +126,8 @@ impl Layer {
 pub struct Client {
     phase: Phase,
     deadline: Option<Duration>,
-    lcp: Layer,
-    ipcp: Layer,
+    lcp: NegotiationState,
+    ipcp: NegotiationState,
     magic: u32,
     refused_mru: bool,
     refused_magic: bool,
@@ -158,7 +158,7 @@ impl Client {
             client.send_lcp_request(ctx);
             client.phase = Phase::Establish;
         } else {
-            client.deadline = Some(ctx.now + PATIENCE);
+            client.deadline = Some(ctx.now + PASSIVE_TIMEOUT);
         }
         client
     }
@@ -168,13 +168,13 @@ impl Client {
         Self {
             phase: Phase::Quiet,
             deadline: None,
-            lcp: Layer {
+            lcp: NegotiationState {
                 id: 1,
-                ..Layer::default()
+                ..NegotiationState::default()
             },
-            ipcp: Layer {
+            ipcp: NegotiationState {
                 id: 1,
-                ..Layer::default()
+                ..NegotiationState::default()
             },
             magic,
             refused_mru: false,
@@ -314,7 +314,7 @@ impl Client {
             self.lcp.id,
             b"hang-up",
         );
-        self.deadline = Some(ctx.now + RESTART);
+        self.deadline = Some(ctx.now + RESTART_INTERVAL);
         None
     }
 

@@ -8,7 +8,7 @@ use holdfast_lab::caller::{ScriptedLac, data_message};
 use holdfast_protocol::Settings;
 use holdfast_protocol::header::{self, DataHeader, Packet};
 
-use super::topology::{Bed, LAC, LNS};
+use super::topology::{ClusterTopology, LAC, LNS};
 use super::{Kind, Result};
 
 pub const SESSIONS: u16 = 100;
@@ -18,10 +18,10 @@ pub const PROFILES: &str =
     "host_name = \"Mppe\"\nmppe = \"required\"\n\n[[lac]]\nname = \"others\"\nhost_name = \"*\"";
 
 /// Includes the time for the cluster's first election.
-const DIAL_LIMIT: Duration = Duration::from_secs(60);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Negotiation is considered finished after this time without a datagram.
-const SILENCE: Duration = Duration::from_millis(300);
+const IDLE_TIME: Duration = Duration::from_millis(300);
 
 #[derive(Debug)]
 pub struct Lac {
@@ -40,13 +40,13 @@ pub fn users() -> String {
 }
 
 impl Lac {
-    pub fn dial(bed: &Bed, kind: Kind) -> Result<Self> {
+    pub fn dial(bed: &ClusterTopology, kind: Kind) -> Result<Self> {
         let (socket, name) = (bed.bind(LAC)?, format!("{kind:?}"));
-        socket.set_read_timeout(Some(SILENCE))?;
+        socket.set_read_timeout(Some(IDLE_TIME))?;
         let settings = Settings {
             host_name: name.clone().into_bytes(),
             max_retransmits: 100,
-            setup_timeout: DIAL_LIMIT,
+            setup_timeout: DIAL_TIMEOUT,
             ..Settings::default()
         };
         let mut lac = ScriptedLac::new(
@@ -67,7 +67,7 @@ impl Lac {
             Instant::now(),
         );
         loop {
-            let is_silent = !lac.turn(start.elapsed())?;
+            let is_silent = !lac.step(start.elapsed())?;
             let up = lac
                 .lac
                 .line
@@ -78,16 +78,16 @@ impl Lac {
             if is_silent && up == usize::from(SESSIONS) {
                 return Ok(lac);
             }
-            if start.elapsed() > DIAL_LIMIT {
+            if start.elapsed() > DIAL_TIMEOUT {
                 return Err(format!("{up} of {SESSIONS} sessions of the kind {kind:?} came up").into());
             }
         }
     }
 
     /// Sends what is due, and handles one datagram. Returns whether one arrived.
-    fn turn(&mut self, now: Duration) -> Result<bool> {
+    fn step(&mut self, now: Duration) -> Result<bool> {
         self.lac.line.connection.handle_timeout(now);
-        self.lac.settle(now);
+        self.lac.process_events(now);
         let line = &mut self.lac.line;
         while let Some(datagram) = line.connection.poll_transmit(now) {
             self.socket.send_to(&datagram, LNS)?;

@@ -46,20 +46,20 @@ pub struct Member {
 }
 
 #[derive(Debug)]
-pub struct Bed {
+pub struct ClusterTopology {
     pub members: Vec<Member>,
     pub outside: Namespace,
     _certificates: tempfile::TempDir,
 }
 
-impl Bed {
+impl ClusterTopology {
     /// Starts two members without the fast path.
     pub fn build(program: &Path, cores: &Cores) -> Result<Self> {
-        Self::of(2, program, cores, lac::users())
+        Self::with_members(2, program, cores, lac::users())
     }
 
     /// Starts `count` members. `users` contains the `[[user]]` sections and any further configuration.
-    pub fn of(count: u8, program: &Path, cores: &Cores, users: String) -> Result<Self> {
+    pub fn with_members(count: u8, program: &Path, cores: &Cores, users: String) -> Result<Self> {
         let (outside, has_mesh) = (quiet_router("out")?, count == 2);
         let namespaces = (1..=count)
             .map(|id| quiet_router(&format!("m{id}")))
@@ -71,7 +71,7 @@ impl Bed {
             outside.ip(&format!("addr add {address}/32 dev lo"))?;
         }
         outside.ip(&format!("route add blackhole {}", SINK.ip()))?;
-        let certificates = cleanup::temporary_folder("holdfast-testbed-")?;
+        let certificates = cleanup::temporary_dir("holdfast-testbed-")?;
         let address = |id| {
             if has_mesh {
                 Ipv4Addr::new(10, 72, 9, id)
@@ -180,8 +180,10 @@ impl Bed {
 
 impl Member {
     /// Returns the CPU time that the member's process has used.
-    pub fn ran(&self) -> Result<Duration> {
-        Ok(cpu::ran(self.node.daemon.pid().ok_or("a member has ended")?)?)
+    pub fn cpu_time(&self) -> Result<Duration> {
+        Ok(cpu::process_cpu_time(
+            self.node.daemon.pid().ok_or("a member has ended")?,
+        )?)
     }
 }
 

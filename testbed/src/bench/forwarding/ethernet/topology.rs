@@ -27,7 +27,7 @@ use serde::Serialize;
 
 use super::super::cores::Cores;
 use super::super::counter::Counter;
-use super::super::frame_loop::Threads;
+use super::super::frame_loop::NapiThreads;
 use super::super::topology::quiet_router;
 use super::{Case, Result};
 
@@ -56,11 +56,11 @@ pub struct Reading {
     pub per_core: f64,
 }
 
-pub struct Bed {
+pub struct PseudowireTopology {
     /// The first node is the peer.
     nodes: Vec<NodeUnderTest>,
     qemu: Option<ProcessGroup>,
-    threads: Threads,
+    threads: NapiThreads,
     peer: Namespace,
     hosts: Vec<Namespace>,
     program: PathBuf,
@@ -71,7 +71,7 @@ impl Server {
     pub const ALL: [Self; 4] = [Self::Qemu, Self::Fast, Self::Slow, Self::Cluster];
 }
 
-impl Bed {
+impl PseudowireTopology {
     pub fn build(program: &Path, server: Server, cores: &Cores) -> Result<Self> {
         let create = |name: &str, address| -> Result<Namespace> {
             let namespace = quiet_router(&format!("{name}{}", server as u8))?;
@@ -88,7 +88,7 @@ impl Bed {
             peer,
             hosts,
             program: program.to_owned(),
-            certificates: cleanup::temporary_folder("holdfast-testbed-")?,
+            certificates: cleanup::temporary_dir("holdfast-testbed-")?,
         };
         let listed = if bed.hosts.len() > 1 {
             "['trunk', 'access1', 'access2']"
@@ -117,15 +117,16 @@ impl Bed {
         }
         for at in 0..bed.nodes.len() {
             bed.nodes[at].daemon.wait_listening()?;
-            bed.expect(at, "pseudowires", " up ")?;
+            bed.wait_for_output(at, "pseudowires", " up ")?;
             if at == 0 || server == Server::Fast {
-                bed.expect(at, "status", "fast path  trunk, ")?;
+                bed.wait_for_output(at, "status", "fast path  trunk, ")?;
             }
         }
         Ok(bed)
     }
 
-    /// Repeats a failed measurement once. In a cluster the loop sometimes runs empty; a lapsed lease is suspected, not proven.
+    /// Repeats a failed measurement once. In a cluster the loop sometimes runs empty; a lapsed lease is
+    /// suspected, not proven.
     pub fn measure(&self, case: Case) -> Result<Reading> {
         self.measure_once(case).or_else(|error| {
             eprintln!("repeating {case:?}: {error}");
@@ -145,7 +146,7 @@ impl Bed {
             if case.to_trunk { 1 } else { 2 }
         );
         second.ip(&route)?;
-        self.expect(1, "pseudowires", " up ")?;
+        self.wait_for_output(1, "pseudowires", " up ")?;
         let arrivals = Counter::open(second, "trunk")?;
         // A first frame resolves the next hops and confirms the members' inter-node forwarding path.
         for count in [1, FRAMES - 1] {
@@ -164,12 +165,12 @@ impl Bed {
         };
         let (before, used, start) = (
             arrivals.read()?,
-            self.threads.used(processes())?[0],
+            self.threads.cpu_times(processes())?[0],
             Instant::now(),
         );
         sleep(TIME);
         let frames = arrivals.read()?.since(before).packets as f64;
-        let (used, wall) = (self.threads.used(processes())?[0] - used, start.elapsed());
+        let (used, wall) = (self.threads.cpu_times(processes())?[0] - used, start.elapsed());
         second.ip(&format!("route replace blackhole {to}"))?;
         sleep(SETTLE);
         second.ip(&route)?;
@@ -198,7 +199,7 @@ impl Bed {
 
     /// Waits until `command` prints `text` on the node with index `node`. Does nothing if QEMU takes that
     /// node's place.
-    fn expect(&self, node: usize, command: &str, text: &str) -> Result<()> {
+    fn wait_for_output(&self, node: usize, command: &str, text: &str) -> Result<()> {
         let Some(node) = self.nodes.get(node) else {
             return Ok(());
         };
@@ -283,7 +284,7 @@ fn pid(group: &ProcessGroup) -> u32 {
 }
 
 /// Creates the veth pairs and gives each end a NAPI thread.
-fn connect(peer: &Namespace, hosts: &[Namespace], cores: &Cores) -> Result<Threads> {
+fn connect(peer: &Namespace, hosts: &[Namespace], cores: &Cores) -> Result<NapiThreads> {
     let (mut near, mut far) = (Vec::new(), vec![(peer, "trunk")]);
     let cable = |ends: [&Namespace; 2], name: &str, mtu: u16, net: Option<usize>| -> Result<()> {
         let veth = Veth::create(ends.map(|end| (end, name)), &format!("mtu {mtu}"))?;
@@ -307,5 +308,5 @@ fn connect(peer: &Namespace, hosts: &[Namespace], cores: &Cores) -> Result<Threa
         cable([one, two], "mesh", 1500, Some(9))?;
         near.extend([(one, "mesh"), (two, "mesh")]);
     }
-    Ok(Threads::of(&near, &far, cores)?)
+    Ok(NapiThreads::of(&near, &far, cores)?)
 }

@@ -7,11 +7,13 @@ use holdfast_lab::load_generator::CallIds;
 
 use super::super::cases::Direction;
 use super::super::packet::{HEADERS, PPP_IPV6, data_message, udp, udp6};
-use super::super::topology::{Bed, CORE, CORE6, SERVER, SINK, SINK6, hardware_address, lac_address};
+use super::super::topology::{
+    BenchTopology, CORE, CORE6, SERVER, SINK, SINK6, hardware_address, lac_address,
+};
 
-/// Size of `struct session`. Its first `HEAD` bytes are the frame template.
-pub const SESSION: usize = 120;
-pub const HEAD: usize = 104;
+/// Size of `struct session`. Its first `TEMPLATE_LEN` bytes are the frame template.
+pub const SESSION_ENTRY_LEN: usize = 120;
+pub const TEMPLATE_LEN: usize = 104;
 /// Position of the UDP checksum in an IPv4 packet.
 const UDP_SUM: std::ops::Range<usize> = HEADERS - 2..HEADERS;
 /// Position of the PPP protocol field in a data message.
@@ -24,7 +26,7 @@ const PORT: u16 = SINK.port();
 
 /// A subscriber whose packets are looped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Member {
+pub struct LoopSubscriber {
     pub address: IpAddr,
     /// The subscriber's session. `None` for plain kernel routing without L2TP.
     pub ids: Option<CallIds>,
@@ -32,22 +34,22 @@ pub struct Member {
 
 /// The traffic in the loop.
 #[derive(Clone, Copy, Debug)]
-pub struct Load<'a> {
+pub struct LoopLoad<'a> {
     pub direction: Direction,
     /// Size of an inner packet.
     pub octets: u16,
     /// The frames rotate through these subscribers.
-    pub members: &'a [Member],
+    pub members: &'a [LoopSubscriber],
 }
 
-impl Load<'_> {
+impl LoopLoad<'_> {
     /// Whether the frames have L2TP headers when they reach the server.
     pub fn is_tunnelled(&self) -> bool {
         self.direction == Direction::Up && self.members.iter().any(|member| member.ids.is_some())
     }
 
     /// Builds the entries of the XDP program's `sessions` map.
-    pub fn sessions(&self, bed: &Bed) -> Result<Vec<[u8; SESSION]>> {
+    pub fn sessions(&self, bed: &BenchTopology) -> Result<Vec<[u8; SESSION_ENTRY_LEN]>> {
         let (near, far) = match self.direction {
             Direction::Up => ("access", &bed.lac),
             Direction::Down => ("core", &bed.core),
@@ -59,18 +61,18 @@ impl Load<'_> {
         let octets = ends.iter().flat_map(|address| address.split(':'));
         let octets = octets.filter_map(|octet| u8::from_str_radix(octet, 16).ok());
         let ethernet: Vec<u8> = octets.collect();
-        Ok(self.sessions_behind(&ethernet))
+        Ok(self.sessions_with_macs(&ethernet))
     }
 
     /// Like [`Self::sessions`], with the given destination and source MAC addresses.
-    pub fn sessions_behind(&self, ethernet: &[u8]) -> Vec<[u8; SESSION]> {
+    pub fn sessions_with_macs(&self, ethernet: &[u8]) -> Vec<[u8; SESSION_ENTRY_LEN]> {
         let members = self.members.iter().zip(0..);
         members
             .map(|(member, number)| self.session(ethernet, member, number))
             .collect()
     }
 
-    fn session(&self, ethernet: &[u8], member: &Member, number: u32) -> [u8; SESSION] {
+    fn session(&self, ethernet: &[u8], member: &LoopSubscriber, number: u32) -> [u8; SESSION_ENTRY_LEN] {
         let mut packet = self.inner(member.address, &number.to_ne_bytes());
         // The fields that the XDP program expects in the forwarded packet.
         let (address, ids, port) = match &member.ids {
@@ -78,14 +80,14 @@ impl Load<'_> {
             _ => (packet_source(&packet), [0; 4], [0; 2]),
         };
         if let (Some(ids), Direction::Up) = (&member.ids, self.direction) {
-            packet = wrap(ids, &packet);
+            packet = encapsulate(ids, &packet);
         }
         let kind = if packet[0] >> 4 == 6 { IPV6 } else { IPV4 };
         let frame = [ethernet, &kind, &packet].concat();
-        let mut session = [0; SESSION];
-        let head = frame.len().min(HEAD);
+        let mut session = [0; SESSION_ENTRY_LEN];
+        let head = frame.len().min(TEMPLATE_LEN);
         session[..head].copy_from_slice(&frame[..head]);
-        session[HEAD..].copy_from_slice(&[&address[..], &ids, &port, &[0; 6]].concat());
+        session[TEMPLATE_LEN..].copy_from_slice(&[&address[..], &ids, &port, &[0; 6]].concat());
         session
     }
 
@@ -117,7 +119,7 @@ fn packet_source(packet: &[u8]) -> [u8; 4] {
 }
 
 /// Encapsulates a subscriber's packet as a LAC does, without an outer UDP checksum.
-fn wrap(ids: &CallIds, packet: &[u8]) -> Vec<u8> {
+fn encapsulate(ids: &CallIds, packet: &[u8]) -> Vec<u8> {
     let mut message = data_message(ids, packet);
     if packet[0] >> 4 == 6 {
         message[PPP_PROTOCOL].copy_from_slice(&PPP_IPV6);
@@ -143,8 +145,8 @@ pub mod tests {
     use super::*;
 
     /// Returns a subscriber with a session on the second LAC.
-    pub fn member(number: u8) -> Member {
-        Member {
+    pub fn member(number: u8) -> LoopSubscriber {
+        LoopSubscriber {
             address: IpAddr::from([100, 64, 0, number]),
             ids: Some(CallIds {
                 is_v3: false,
@@ -157,33 +159,33 @@ pub mod tests {
         }
     }
 
-    fn session(direction: Direction) -> [u8; SESSION] {
-        let load = Load {
+    fn session(direction: Direction) -> [u8; SESSION_ENTRY_LEN] {
+        let load = LoopLoad {
             direction,
             octets: 64,
             members: &[member(7)],
         };
-        load.sessions_behind(&[2; 12])[0]
+        load.sessions_with_macs(&[2; 12])[0]
     }
 
     #[test]
-    fn a_packet_of_a_subscriber_leaves_in_his_session_and_is_known_by_his_address() {
+    fn upstream_frame_is_tunnelled_and_matched_by_source_address() {
         let session = session(Direction::Up);
         assert_eq!(session[..14], [2, 2, 2, 2, 2, 2, 2, 2, 2, 2, 2, 2, 0x08, 0x00]);
         assert_eq!(session[26..34], [10, 72, 0, 3, 10, 72, 0, 1], "from LAC to LNS");
         let data = [0x00, 0x02, 0x03, 0x04, 0x05, 0x06, 0xff, 0x03, 0x00, 0x21, 0x45];
         assert_eq!(session[42..53], data);
         assert_eq!(
-            session[HEAD..],
+            session[TEMPLATE_LEN..],
             [100, 64, 0, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]
         );
     }
 
     #[test]
-    fn a_packet_for_him_leaves_bare_and_is_known_by_what_his_lac_sees() {
+    fn downstream_frame_is_plain_ip_and_matched_by_lac_and_ids() {
         let session = session(Direction::Down);
         assert_eq!(session[26..34], [203, 0, 113, 2, 100, 64, 0, 7]);
         let known = [10, 72, 0, 3, 0x01, 0x02, 0, 7, 0x06, 0xa5, 0, 0, 0, 0, 0, 0];
-        assert_eq!(session[HEAD..], known);
+        assert_eq!(session[TEMPLATE_LEN..], known);
     }
 }

@@ -12,20 +12,20 @@ use holdfast_lab::namespace::Namespace;
 
 use super::super::cores::{self, Cores};
 use super::super::cpu;
-use super::super::topology::Bed;
+use super::super::topology::BenchTopology;
 
 /// IDs of the kernel threads that work for the server (`near`) and for its peers (`far`).
 #[derive(Debug)]
-pub struct Threads {
+pub struct NapiThreads {
     near: Vec<u32>,
     far: Vec<u32>,
 }
 
-impl Threads {
+impl NapiThreads {
     /// Gives each interface of the topology a pinned NAPI thread.
-    pub fn pin(bed: &Bed, cores: &Cores) -> Result<Self> {
+    pub fn pin(bed: &BenchTopology, cores: &Cores) -> Result<Self> {
         // A veth uses NAPI only if GRO is on.
-        bed.set_far_offload(true)?;
+        bed.set_peer_gro(true)?;
         let near = [(&bed.server, "access"), (&bed.server, "core")];
         Self::of(&near, &[(&bed.lac, "eth0"), (&bed.core, "eth0")], cores)
     }
@@ -35,7 +35,7 @@ impl Threads {
         let threads = |interfaces: &[(&Namespace, &str)], cores| -> Result<Vec<u32>> {
             interfaces
                 .iter()
-                .map(|(namespace, name)| thread_of(namespace, name, cores))
+                .map(|(namespace, name)| start_napi_thread(namespace, name, cores))
                 .collect()
         };
         let (mut near, far) = (threads(near, &cores.server)?, threads(far, &cores.others)?);
@@ -59,8 +59,9 @@ impl Threads {
 
     /// Returns the cumulative CPU time of the server side, including the processes in `server`, and of the
     /// peer side.
-    pub fn used(&self, server: impl IntoIterator<Item = u32>) -> Result<[Duration; 2]> {
-        let sum = |ids: &mut dyn Iterator<Item = u32>| ids.map(cpu::ran).sum::<Result<Duration>>();
+    pub fn cpu_times(&self, server: impl IntoIterator<Item = u32>) -> Result<[Duration; 2]> {
+        let sum =
+            |ids: &mut dyn Iterator<Item = u32>| ids.map(cpu::process_cpu_time).sum::<Result<Duration>>();
         Ok([
             sum(&mut self.near.iter().copied().chain(server))?,
             sum(&mut self.far.iter().copied())?,
@@ -69,7 +70,7 @@ impl Threads {
 }
 
 /// Enables threaded NAPI on an interface, pins the new thread to `cores`, and returns its ID.
-fn thread_of(namespace: &Namespace, interface: &str, cores: &[usize]) -> Result<u32> {
+fn start_napi_thread(namespace: &Namespace, interface: &str, cores: &[usize]) -> Result<u32> {
     let name = format!("napi/{interface}-");
     let all = || kernel_threads(|own| own.starts_with(&name));
     let before = all();

@@ -11,8 +11,8 @@ use holdfast_lab::error::expect_that;
 use holdfast_lab::namespace::Namespace;
 use nix::net::if_::if_nametoindex;
 
-use super::Load;
-use super::frame::SESSION;
+use super::LoopLoad;
+use super::frame::SESSION_ENTRY_LEN;
 
 /// Compiled by `testbed/bpf/build.sh`.
 static OBJECT: &[u8] = include_bytes_aligned!("../../../../bpf/wheel.bpf.o");
@@ -40,7 +40,7 @@ pub struct State {
 
 impl Program {
     /// Loads the program into the kernel. It runs for `limit` after its first frame.
-    pub fn load(load: &Load<'_>, sessions: &[[u8; SESSION]], limit: Duration) -> Result<Self> {
+    pub fn load(load: &LoopLoad<'_>, sessions: &[[u8; SESSION_ENTRY_LEN]], limit: Duration) -> Result<Self> {
         expect_that((1..=SESSIONS_MAX).contains(&sessions.len()), || {
             format!("{} sessions for a wheel", sessions.len())
         })?;
@@ -52,39 +52,39 @@ impl Program {
             .override_global("packet_octets", &octets, true)
             .override_global("limit_ns", &limit, true)
             .load(OBJECT)
-            .map_err(refused)?;
+            .map_err(bpf_error)?;
         let all = program.map_mut("sessions").expect("the object has it");
-        let mut all = Array::<_, [u8; SESSION]>::try_from(all).map_err(refused)?;
+        let mut all = Array::<_, [u8; SESSION_ENTRY_LEN]>::try_from(all).map_err(bpf_error)?;
         for (number, session) in sessions.iter().enumerate() {
-            all.set(number as u32, session, 0).map_err(refused)?;
+            all.set(number as u32, session, 0).map_err(bpf_error)?;
         }
         let states = program.take_map("states").expect("the object has it");
-        let states = states.try_into().map_err(refused)?;
+        let states = states.try_into().map_err(bpf_error)?;
         let mut loaded = Self { program, states };
-        loaded.xdp()?.load().map_err(refused)?;
+        loaded.xdp()?.load().map_err(bpf_error)?;
         Ok(loaded)
     }
 
     /// Attaches the program: frames that arrive in `from` are sent out again from `to`.
-    pub fn join(&mut self, [from, to]: [&Namespace; 2]) -> Result<()> {
+    pub fn attach(&mut self, [from, to]: [&Namespace; 2]) -> Result<()> {
         let out = self.program.map_mut("out").expect("the object has it");
-        let mut out = DevMap::try_from(out).map_err(refused)?;
+        let mut out = DevMap::try_from(out).map_err(bpf_error)?;
         // An interface index is valid only in its namespace.
         to.enter(|| out.set(0, if_nametoindex(INTERFACE).unwrap_or(0), None, 0))?
-            .map_err(refused)?;
+            .map_err(bpf_error)?;
         let wheel = self.xdp()?;
         from.enter(|| wheel.attach(INTERFACE, XdpMode::Driver))?
-            .map_err(refused)?;
+            .map_err(bpf_error)?;
         Ok(())
     }
 
     fn xdp(&mut self) -> Result<&mut Xdp> {
         let program = self.program.program_mut(PROGRAM).expect("the object has it");
-        program.try_into().map_err(refused)
+        program.try_into().map_err(bpf_error)
     }
 
     pub fn state(&self) -> Result<State> {
-        let [_, turned, strange, left, _] = self.states.get(&0, 0).map_err(refused)?;
+        let [_, turned, strange, left, _] = self.states.get(&0, 0).map_err(bpf_error)?;
         Ok(State {
             turned,
             strange,
@@ -93,7 +93,7 @@ impl Program {
     }
 }
 
-fn refused(error: impl std::error::Error) -> Error {
+fn bpf_error(error: impl std::error::Error) -> Error {
     let mut text = format!("the wheel: {error}");
     let mut source = error.source();
     while let Some(cause) = source {
@@ -139,13 +139,13 @@ mod tests {
 
     #[test]
     #[ignore = "needs root"]
-    fn what_comes_to_another_session_is_strange() {
-        let load = Load {
+    fn frame_in_the_wrong_session_is_counted() {
+        let load = LoopLoad {
             direction: Direction::Down,
             octets: 64,
             members: &[member(1), member(2)],
         };
-        let sessions = load.sessions_behind(&[2; 12]);
+        let sessions = load.sessions_with_macs(&[2; 12]);
         let mut wheel =
             Program::load(&load, &sessions, Duration::from_secs(60)).expect("the kernel takes it");
         for (session, named, strange) in [(1, 0, 0), (2, 1, 0), (2, 0, 1), (1, 9, 2)] {

@@ -13,8 +13,8 @@ use nix::sys::socket::{setsockopt, sockopt};
 use nix::time::ClockId;
 
 use super::super::cores::Cores;
-use super::super::frame_loop::Threads;
-use super::super::topology::Bed;
+use super::super::frame_loop::NapiThreads;
+use super::super::topology::BenchTopology;
 use super::Result;
 use super::traffic::{Frame, Traffic};
 
@@ -43,7 +43,7 @@ const POLLING: &str =
 
 /// Configures the LAC and core interfaces, and adds the loop's veth pair with a NAPI thread on the load's
 /// cores.
-pub fn prepare(bed: &Bed, cores: &Cores) -> Result<()> {
+pub fn prepare(bed: &BenchTopology, cores: &Cores) -> Result<()> {
     for end in [&bed.lac, &bed.core] {
         run(end.command("sh").args(["-c", POLLING]))?;
     }
@@ -56,13 +56,13 @@ pub fn prepare(bed: &Bed, cores: &Cores) -> Result<()> {
         bed.lac.ip(&command)?;
     }
     bed.lac.offload(LOOP_IN, "gro on")?;
-    Threads::of(&[], &[(&bed.lac, LOOP_IN)], cores)?;
+    NapiThreads::of(&[], &[(&bed.lac, LOOP_IN)], cores)?;
     Ok(())
 }
 
 /// The counters of one stream.
 #[derive(Clone, Copy, Debug)]
-pub struct Counted {
+pub struct StreamCounters {
     pub sent: f64,
     pub received: f64,
     pub received_bytes: f64,
@@ -78,7 +78,7 @@ pub struct Generator {
 }
 
 impl Generator {
-    pub fn attach(bed: &Bed, traffic: &Traffic) -> Result<Self> {
+    pub fn attach(bed: &BenchTopology, traffic: &Traffic) -> Result<Self> {
         let mut programs = Ebpf::load(OBJECT)?;
         let mut frames = Array::<_, Frame>::try_from(programs.map_mut("frames").ok_or("no frames")?)?;
         for (number, frame) in (0..).zip(traffic.mixed.iter().chain(&traffic.downloads)) {
@@ -138,8 +138,8 @@ impl Generator {
     }
 
     /// Returns the counters of the mixed traffic and of the downloads.
-    pub fn counted(&self) -> Result<[Counted; 2]> {
-        let of = |[.., sent, received, received_bytes]: [u64; 8]| Counted {
+    pub fn counters(&self) -> Result<[StreamCounters; 2]> {
+        let of = |[.., sent, received, received_bytes]: [u64; 8]| StreamCounters {
             sent: sent as f64,
             received: received as f64,
             received_bytes: received_bytes as f64,
@@ -148,7 +148,7 @@ impl Generator {
     }
 }
 
-impl std::ops::Sub for Counted {
+impl std::ops::Sub for StreamCounters {
     type Output = Self;
 
     fn sub(self, before: Self) -> Self {

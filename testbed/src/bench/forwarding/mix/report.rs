@@ -5,11 +5,11 @@ use std::fmt;
 use serde::Serialize;
 
 use super::super::results::Range;
-use super::Subject::{self, BaselineLimited, BaselineUnlimited, L2tpns, Limited, Policed, Unlimited};
+use super::ServerVariant::{self, BaselineLimited, BaselineUnlimited, L2tpns, Limited, Policed, Unlimited};
 use super::Workload::{self, Downloads, Mix};
 
 /// The comparisons printed for a server with rate limits.
-const RATIOS: [(&str, Workload, Subject); 4] = [
+const RATIOS: [(&str, Workload, ServerVariant); 4] = [
     ("mix, against l2tpns", Mix, L2tpns),
     ("mix, against no rate limits", Mix, Unlimited),
     ("mix, against the baseline", Mix, BaselineLimited),
@@ -22,8 +22,8 @@ const RATIOS: [(&str, Workload, Subject); 4] = [
 
 /// Result of one server under one workload. The rates include only forwarded packets.
 #[derive(Clone, Copy, Debug, Serialize)]
-pub(super) struct Measured {
-    pub subject: Subject,
+pub(super) struct MixMeasurement {
+    pub subject: ServerVariant,
     pub workload: Workload,
     pub downloads: u32,
     pub packets_per_cpu_second: f64,
@@ -39,21 +39,21 @@ pub(super) struct Measured {
 /// Results of [`super::isp_mix`], in round order.
 #[derive(Debug, Default, Serialize)]
 pub struct MixResult {
-    measurements: Vec<Measured>,
+    measurements: Vec<MixMeasurement>,
 }
 
 impl MixResult {
-    pub(super) fn add(&mut self, measured: Measured) {
+    pub(super) fn add(&mut self, measured: MixMeasurement) {
         self.measurements.push(measured);
     }
 
-    fn rounds(&self, workload: Workload, subject: Subject) -> impl Iterator<Item = &Measured> {
+    fn rounds(&self, workload: Workload, subject: ServerVariant) -> impl Iterator<Item = &MixMeasurement> {
         let all = self.measurements.iter();
         all.filter(move |one| (one.workload, one.subject) == (workload, subject))
     }
 }
 
-impl fmt::Display for Measured {
+impl fmt::Display for MixMeasurement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -91,7 +91,7 @@ impl fmt::Display for MixResult {
             ("policed", Policed),
             ("unlimited", Unlimited),
         ] {
-            let own = |figure: fn(&Measured) -> f64| self.rounds(Mix, subject).map(figure).collect();
+            let own = |figure: fn(&MixMeasurement) -> f64| self.rounds(Mix, subject).map(figure).collect();
             line(
                 mode,
                 "mix, million packets/s per core",

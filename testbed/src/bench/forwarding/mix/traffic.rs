@@ -1,9 +1,9 @@
 //! Builds the frames for `bench --isp-mix`.
 
 use super::super::cases::Direction::{self, Down, Up};
-use super::super::frame_loop::{HEAD, Load, Member};
+use super::super::frame_loop::{LoopLoad, LoopSubscriber, TEMPLATE_LEN};
 use super::super::packet::{ENCAPSULATION, HEADERS};
-use super::super::topology::Bed;
+use super::super::topology::BenchTopology;
 use super::Result;
 
 /// Direction and size of the IP packets that each subscriber cycles through, in addition to the downloads.
@@ -28,7 +28,7 @@ const ETHERNET_HEADER: u16 = 14;
 const IPV6_EXTRA: u32 = 20;
 
 /// `struct frame` of `mix.bpf.c`.
-pub type Frame = [u8; HEAD + 8];
+pub type Frame = [u8; TEMPLATE_LEN + 8];
 
 /// The frames of both streams, in the order in which they are sent.
 pub struct Traffic {
@@ -38,7 +38,7 @@ pub struct Traffic {
 }
 
 impl Traffic {
-    pub fn of(bed: &Bed, members: &[Member]) -> Result<Self> {
+    pub fn of(bed: &BenchTopology, members: &[LoopSubscriber]) -> Result<Self> {
         let kinds = MIXED.map(|(direction, bytes)| frames(bed, members, direction, bytes));
         let kinds = kinds.into_iter().collect::<Result<Vec<_>>>()?;
         // Consecutive packets differ in both subscriber and kind.
@@ -52,8 +52,13 @@ impl Traffic {
 }
 
 /// Builds one frame per session.
-fn frames(bed: &Bed, members: &[Member], direction: Direction, octets: u16) -> Result<Vec<Frame>> {
-    let load = Load {
+fn frames(
+    bed: &BenchTopology,
+    members: &[LoopSubscriber],
+    direction: Direction,
+    octets: u16,
+) -> Result<Vec<Frame>> {
+    let load = LoopLoad {
         direction,
         octets,
         members,
@@ -71,7 +76,7 @@ fn frames(bed: &Bed, members: &[Member], direction: Direction, octets: u16) -> R
             let payload =
                 u32::from(packet) + HEADERS as u32 + u32::from(member.address.is_ipv6()) * IPV6_EXTRA;
             let fields = [
-                &session[..HEAD],
+                &session[..TEMPLATE_LEN],
                 &(packet + octets).to_ne_bytes(),
                 &is_downstream.to_ne_bytes(),
                 &payload.to_ne_bytes(),

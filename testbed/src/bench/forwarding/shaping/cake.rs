@@ -9,12 +9,12 @@ use std::path::Path;
 use holdfast_lab::guest::Guest;
 use holdfast_lab::image::Image;
 
-use super::super::topology::{Bed, POOL};
+use super::super::topology::{BenchTopology, POOL};
 use super::Result;
 
 /// Shapes both directions to `rate` Mbit/s until the guest is dropped. The topology cannot be reused
 /// afterwards.
-pub fn start(bed: &Bed, rate: u32, folder: &Path) -> Result<Guest> {
+pub fn start(bed: &BenchTopology, rate: u32, folder: &Path) -> Result<Guest> {
     for tap in 0..2 {
         bed.server.ip(&format!("tuntap add tap{tap} mode tap"))?;
         bed.server

@@ -1,4 +1,5 @@
-//! A subscriber's line: moves IPv4 packets between a TUN interface and one L2TP session, with a delay in each direction.
+//! A subscriber's line: moves IPv4 packets between a TUN interface and one L2TP session, with a delay in each
+//! direction.
 //!
 //! The kernels of test machines often lack `netem`, so the delay is emulated here.
 
@@ -21,7 +22,7 @@ pub const DELAY: Duration = Duration::from_millis(10);
 /// The length of the DSLAM's queue.
 const FIFO: Duration = Duration::from_millis(200);
 /// How often an idle line checks the stop flag.
-const TICK: Duration = Duration::from_millis(100);
+const STOP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum packets read from one side before switching to the other.
 const BATCH: usize = 64;
 
@@ -34,11 +35,11 @@ pub struct Line<'a> {
     pub sync: Option<u64>,
 }
 
-type Travelling = VecDeque<(Instant, Vec<u8>)>;
+type DelayQueue = VecDeque<(Instant, Vec<u8>)>;
 
 impl Line<'_> {
     pub fn run(&self, stop: &AtomicBool) -> io::Result<()> {
-        let (mut up, mut down, mut buffer) = (Travelling::new(), Travelling::new(), [0; 2_048]);
+        let (mut up, mut down, mut buffer) = (DelayQueue::new(), DelayQueue::new(), [0; 2_048]);
         let mut busy_until = Instant::now();
         while !stop.load(Relaxed) {
             let now = Instant::now();
@@ -55,7 +56,9 @@ impl Line<'_> {
                 .chain(down.front())
                 .map(|(due, _)| *due)
                 .min();
-            let wait = next.map_or(TICK, |due| due.saturating_duration_since(Instant::now()));
+            let wait = next.map_or(STOP_POLL_INTERVAL, |due| {
+                due.saturating_duration_since(Instant::now())
+            });
             let mut both =
                 [self.device.as_fd(), self.socket.as_fd()].map(|fd| PollFd::new(fd, PollFlags::POLLIN));
             ppoll(&mut both, Some(wait.into()), None)?;

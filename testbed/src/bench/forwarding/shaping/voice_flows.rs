@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use nix::poll::{PollFd, PollFlags, ppoll};
 use socket2::SockRef;
 
-use super::super::topology::{Bed, PROBED};
+use super::super::topology::{BenchTopology, PROBE_TARGET};
 use super::Result;
 
 const FLOWS: usize = 16;
@@ -17,13 +17,13 @@ const INTERVAL: Duration = Duration::from_millis(20);
 const KINDS: [(usize, u32); 2] = [(200, 46 << 2), (280, 0)];
 const HEADERS: usize = 28;
 /// A reply that takes longer counts as lost.
-const PATIENCE: Duration = Duration::from_millis(400);
+const REPLY_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// Total rate of the flows, in bit/s.
 pub const RATE: f64 = ((KINDS[0].0 + KINDS[1].0) * FLOWS / 2 * 8) as f64 / INTERVAL.as_secs_f64();
 
 /// The sockets of all flows: first the subscriber's ends, then those in the core.
-pub struct Calls(Vec<UdpSocket>);
+pub struct VoiceFlows(Vec<UdpSocket>);
 
 /// Round-trip times and loss of all flows together.
 pub struct Replies {
@@ -32,8 +32,8 @@ pub struct Replies {
     round_trips: Vec<Duration>,
 }
 
-impl Calls {
-    pub fn open(bed: &Bed, subscriber: Ipv4Addr) -> Result<Self> {
+impl VoiceFlows {
+    pub fn open(bed: &BenchTopology, subscriber: Ipv4Addr) -> Result<Self> {
         let bind = |address| {
             let one = |number: usize| {
                 let socket = UdpSocket::bind(SocketAddrV4::new(address, 0))?;
@@ -45,7 +45,7 @@ impl Calls {
         };
         let (near, far) = (
             bed.lac.enter(|| bind(subscriber))??,
-            bed.core.enter(|| bind(PROBED))??,
+            bed.core.enter(|| bind(PROBE_TARGET))??,
         );
         for (near, far) in near.iter().zip(&far) {
             near.connect(far.local_addr()?)?;
@@ -64,7 +64,7 @@ impl Calls {
             self.0[flow].send(&payload)?;
             self.receive(begun, gap * (number + 1), &mut round_trips)?;
         }
-        self.receive(begun, time + PATIENCE, &mut round_trips)?;
+        self.receive(begun, time + REPLY_TIMEOUT, &mut round_trips)?;
         round_trips.sort_unstable();
         Ok(Replies { sent, round_trips })
     }

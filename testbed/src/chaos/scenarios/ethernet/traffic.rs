@@ -160,14 +160,14 @@ impl State {
                 while let Some(frame) = end.receive(&mut self.faults) {
                     read(&frame)
                         .into_iter()
-                        .for_each(|(from, number)| self.note((wire, at), from, number));
+                        .for_each(|(from, number)| self.check_frame((wire, at), from, number));
                 }
             }
         }
         !self.is_stopped
     }
 
-    fn note(&mut self, (wire, at): (u8, usize), from: Mac, number: u32) {
+    fn check_frame(&mut self, (wire, at): (u8, usize), from: Mac, number: u32) {
         let fault = match from {
             [.., other, _] if other != wire => "has entered another VLAN",
             [.., host] if side(host) == at => "has come back to its sender",

@@ -6,30 +6,30 @@ use std::time::Duration;
 
 use holdfast_lab::cluster::error::{Error, Result};
 use holdfast_lab::cluster::features::radius::COA_PORT;
-use holdfast_lab::cluster::fixture::Stage;
-use holdfast_lab::cluster::topology::Bed;
+use holdfast_lab::cluster::fixture::ChaosFixture;
+use holdfast_lab::cluster::topology::ChaosLab;
 use holdfast_lab::freeradius::{Record, SECRET};
 use holdfast_lab::load_generator::{Command, Impairment};
 use holdfast_lab::radclient;
 use holdfast_management::api::types::SessionInfo;
 use rand::RngExt;
 
-use super::{judge, of_subscribers, until};
+use super::{check_accounting, subscriber_records, wait_until};
 
 /// Extra sessions that the requests target.
-const FEW: u32 = 60;
-const DIAL_LIMIT: Duration = Duration::from_secs(30);
+const TARGET_SESSIONS: u32 = 60;
+const DIAL_TIMEOUT: Duration = Duration::from_secs(30);
 /// One-way delay between nodes. A request needs several such hops.
 const MESH_DELAY_MS: u64 = 15;
 /// Maximum delay between sending a request and the kill. After this time the request would be complete.
-const MIDDLE: Duration = Duration::from_millis(120);
+const MAX_KILL_DELAY: Duration = Duration::from_millis(120);
 /// Attempts by `radclient`, one per second. Enough to span a node restart or a failover.
 const TRIES: u32 = 20;
 /// The Class value in every CoA request that a kill interrupts.
 const NEW_CLASS: &str = "0x6c617465";
 /// How often the owner is killed right after a Disconnect-ACK.
-const ENDS: usize = 2;
-const DEAF: Impairment = Impairment {
+const KILLS_AFTER_DISCONNECT: usize = 2;
+const DROP_ALL: Impairment = Impairment {
     loss: 100.0,
     duplication: 0.0,
     reordering: 0.0,
@@ -38,7 +38,7 @@ const DEAF: Impairment = Impairment {
 
 /// The effect of a CoA request on its session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Change {
+enum CoaEffect {
     /// The new Session-Timeout ends the session at once, so the Stop shows both the new Class and the
     /// timeout.
     Ending,
@@ -47,34 +47,34 @@ enum Change {
 }
 
 /// Sends requests to every node for sessions that other nodes own, first without and then with kills.
-pub fn orders(stage: &mut Stage) -> Result<()> {
-    stage.simulator.ask(&Command::Mark)?;
+pub fn coa_and_disconnect(stage: &mut ChaosFixture) -> Result<()> {
+    stage.simulator.request(&Command::Mark)?;
     // Dial extra sessions, because the permanent ones must not be disconnected.
-    stage.simulator.dial(FEW, None)?;
+    stage.simulator.dial(TARGET_SESSIONS, None)?;
     stage
         .simulator
-        .wait_until("the calls", DIAL_LIMIT, |report| report.sessions_pending == 0)?;
+        .wait_until("the calls", DIAL_TIMEOUT, |report| report.sessions_pending == 0)?;
     let nodes: Vec<u8> = stage.bed.nodes.keys().copied().collect();
     for node in nodes {
-        at(stage, node)?;
+        check_requests_at(stage, node)?;
     }
-    for change in [Change::Ending, Change::Lasting] {
+    for change in [CoaEffect::Ending, CoaEffect::Lasting] {
         owner_dies(stage, change)?;
         owner_dies(stage, change)?;
-        told_dies(stage, change)?;
+        receiver_dies(stage, change)?;
     }
-    for _ in 0..ENDS {
-        owner_dies_at_the_end(stage)?;
+    for _ in 0..KILLS_AFTER_DISCONNECT {
+        owner_dies_after_disconnect(stage)?;
     }
-    judge(stage, "after the orders")
+    check_accounting(stage, "after the orders")
 }
 
 /// Sends a valid CoA, an unsupported CoA and a Disconnect request to `node`, and checks the replies and the
 /// Stop.
-fn at(stage: &mut Stage, node: u8) -> Result<()> {
-    let session = session_of_another(stage, node)?;
+fn check_requests_at(stage: &mut ChaosFixture, node: u8) -> Result<()> {
+    let session = session_on_other_node(stage, node)?;
     let user = &session.user;
-    let order = |kind: &str, more: &str| order(stage, node, kind, &attributes(user, more));
+    let order = |kind: &str, more: &str| send_request(stage, node, kind, &attributes(user, more));
     let change = "Class=0x73696c766572,WISPr-Bandwidth-Max-Down=2000000";
     expect(&order("coa", change)?, "Received CoA-ACK")?;
     expect(
@@ -85,73 +85,81 @@ fn at(stage: &mut Stage, node: u8) -> Result<()> {
     // The row remains until the LAC has been notified.
     let is_online = |found: &SessionInfo| found.user == *user && found.state == "open";
     if stage.bed.nodes[&node].sessions()?.iter().any(is_online) {
-        stage.breach(format!(
+        stage.violation(format!(
             "{user} was disconnected at node {node}, which still has him online"
         ));
     }
-    let stop = stop_of(stage, &session)?;
-    expect_of(&stop, "Class", "0x73696c766572")?;
-    expect_of(&stop, "Acct-Terminate-Cause", "Admin-Reset")?;
+    let stop = wait_for_stop(stage, &session)?;
+    expect_attribute(&stop, "Class", "0x73696c766572")?;
+    expect_attribute(&stop, "Acct-Terminate-Cause", "Admin-Reset")?;
     expect(
-        &self::order(stage, node, "disconnect", &attributes(user, ""))?,
+        &self::send_request(stage, node, "disconnect", &attributes(user, ""))?,
         "Session-Context-Not-Found",
     )
 }
 
 /// Kills the owner during a CoA request that another node received.
-fn owner_dies(stage: &mut Stage, change: Change) -> Result<()> {
+fn owner_dies(stage: &mut ChaosFixture, change: CoaEffect) -> Result<()> {
     let told = *stage.bed.nodes.keys().next().expect("there are three");
-    let session = session_of_another(stage, told)?;
+    let session = session_on_other_node(stage, told)?;
     let victim = owner_of(stage, &session.user)?;
-    dies(stage, &session, change, (told, victim))
+    kill_during_coa(stage, &session, change, (told, victim))
 }
 
 /// Kills the node that received the CoA request. It gets the retransmission after its restart.
-fn told_dies(stage: &mut Stage, change: Change) -> Result<()> {
+fn receiver_dies(stage: &mut ChaosFixture, change: CoaEffect) -> Result<()> {
     let told = *stage.bed.nodes.keys().next_back().expect("there are three");
-    let session = session_of_another(stage, told)?;
-    dies(stage, &session, change, (told, told))
+    let session = session_on_other_node(stage, told)?;
+    kill_during_coa(stage, &session, change, (told, told))
 }
 
 /// Kills the owner after the Disconnect-ACK, while packet loss keeps the termination from reaching the
 /// subscriber.
-fn owner_dies_at_the_end(stage: &mut Stage) -> Result<()> {
+fn owner_dies_after_disconnect(stage: &mut ChaosFixture) -> Result<()> {
     let told = *stage.bed.nodes.keys().next().expect("there are three");
-    let session = session_of_another(stage, told)?;
+    let session = session_on_other_node(stage, told)?;
     let victim = owner_of(stage, &session.user)?;
-    stage.simulator.ask(&Command::Impair { impairment: DEAF })?;
-    let said = order(stage, told, "disconnect", &attributes(&session.user, ""))?;
+    stage
+        .simulator
+        .request(&Command::Impair { impairment: DROP_ALL })?;
+    let said = send_request(stage, told, "disconnect", &attributes(&session.user, ""))?;
     stage.bed.node(victim)?.kill()?;
-    stage.simulator.ask(&Command::Impair {
+    stage.simulator.request(&Command::Impair {
         impairment: Impairment::default(),
     })?;
     expect(&said, "Received Disconnect-ACK")?;
     stage.restore()?;
     let when = format!("node {victim} killed when it had begun to end {}", session.user);
-    let stop = stop_of(stage, &session).map_err(|error| Error::Unmet(format!("{when}: {error}")))?;
+    let stop = wait_for_stop(stage, &session).map_err(|error| Error::Unmet(format!("{when}: {error}")))?;
     stage.note(when);
-    expect_of(&stop, "Acct-Terminate-Cause", "Admin-Reset")
+    expect_attribute(&stop, "Acct-Terminate-Cause", "Admin-Reset")
 }
 
 /// Kills `victim` at a random point of a CoA request to `told`. The request must be applied atomically, and
 /// the reply must match the outcome.
-fn dies(stage: &mut Stage, session: &SessionInfo, change: Change, (told, victim): (u8, u8)) -> Result<()> {
+fn kill_during_coa(
+    stage: &mut ChaosFixture,
+    session: &SessionInfo,
+    change: CoaEffect,
+    (told, victim): (u8, u8),
+) -> Result<()> {
     let user = &session.user;
-    let delay = MIDDLE.mul_f64(stage.rng.random());
+    let delay = MAX_KILL_DELAY.mul_f64(stage.rng.random());
     stage.bed.mesh.impair_all(Impairment {
         delay_ms: MESH_DELAY_MS,
         ..Impairment::default()
     });
     let (timeout, cause) = match change {
-        Change::Ending => (1, "Session-Timeout"),
-        Change::Lasting => (3600, "Admin-Reset"),
+        CoaEffect::Ending => (1, "Session-Timeout"),
+        CoaEffect::Lasting => (3600, "Admin-Reset"),
     };
     let wanted = attributes(user, &format!("Class={NEW_CLASS},Session-Timeout={timeout}"));
-    let Bed {
+    let ChaosLab {
         nodes, core, mesh, ..
     } = &mut stage.bed;
     let said = std::thread::scope(|scope| {
-        let asking = scope.spawn(|| radclient::repeat(core, coa(told), "coa", &wanted, SECRET, TRIES));
+        let asking = scope
+            .spawn(|| radclient::send_with_retries(core, coa_address(told), "coa", &wanted, SECRET, TRIES));
         // The delay includes the start of `radclient`, so the kill may also precede the request.
         std::thread::sleep(delay);
         let node = nodes.get_mut(&victim).expect("it owns a session or was told");
@@ -169,23 +177,24 @@ fn dies(stage: &mut Stage, session: &SessionInfo, change: Change, (told, victim)
     );
     let word = if said.contains("Received CoA-ACK") {
         "ACK"
-    } else if change == Change::Ending && told == victim && said.contains("Session-Context-Not-Found") {
+    } else if change == CoaEffect::Ending && told == victim && said.contains("Session-Context-Not-Found") {
         // The new process cannot know that the first copy has ended the session.
         "NAK, the session is gone"
     } else {
         return Err(Error::Unmet(format!("{when}: the answer was\n{said}")));
     };
     stage.note(format!("{when}: {word}"));
-    if change == Change::Lasting {
+    if change == CoaEffect::Lasting {
         expect(
-            &order(stage, told, "disconnect", &attributes(user, ""))?,
+            &send_request(stage, told, "disconnect", &attributes(user, ""))?,
             "Received Disconnect-ACK",
         )?;
     }
-    let stop =
-        stop_of(stage, session).map_err(|error| Error::Unmet(format!("{when}: {word}, but {error}")))?;
+    let stop = wait_for_stop(stage, session)
+        .map_err(|error| Error::Unmet(format!("{when}: {word}, but {error}")))?;
     for (name, value) in [("Class", NEW_CLASS), ("Acct-Terminate-Cause", cause)] {
-        expect_of(&stop, name, value).map_err(|error| Error::Unmet(format!("{when}: {word}: {error}")))?;
+        expect_attribute(&stop, name, value)
+            .map_err(|error| Error::Unmet(format!("{when}: {word}: {error}")))?;
     }
     Ok(())
 }
@@ -196,24 +205,30 @@ fn attributes(user: &str, more: &str) -> String {
 }
 
 /// Returns the node's CoA address on the core side.
-fn coa(node: u8) -> SocketAddr {
+fn coa_address(node: u8) -> SocketAddr {
     (Ipv4Addr::new(10, 2, node, 2), COA_PORT).into()
 }
 
-fn order(stage: &Stage, node: u8, kind: &str, attributes: &str) -> Result<String> {
+fn send_request(stage: &ChaosFixture, node: u8, kind: &str, attributes: &str) -> Result<String> {
     let core = Some(&stage.bed.core);
-    Ok(radclient::order(core, coa(node), kind, attributes, SECRET)?)
+    Ok(radclient::send_request(
+        core,
+        coa_address(node),
+        kind,
+        attributes,
+        SECRET,
+    )?)
 }
 
 /// Waits for a session's Stop and returns it.
-fn stop_of(stage: &mut Stage, session: &SessionInfo) -> Result<Record> {
+fn wait_for_stop(stage: &mut ChaosFixture, session: &SessionInfo) -> Result<Record> {
     let (id, user) = (&session.acct_session_id, &session.user);
-    let find = |stage: &Stage| -> Result<Option<Record>> {
-        let mut records = of_subscribers(stage)?;
+    let find = |stage: &ChaosFixture| -> Result<Option<Record>> {
+        let mut records = subscriber_records(stage)?;
         records.retain(|record| record["Acct-Status-Type"] == "Stop" && record["Acct-Session-Id"] == *id);
         Ok(records.pop())
     };
-    until(stage, &format!("the Stop of {user}, session {id}"), |stage| {
+    wait_until(stage, &format!("the Stop of {user}, session {id}"), |stage| {
         Ok(find(stage)?.is_some())
     })?;
     find(stage)?.ok_or_else(|| Error::Unmet(format!("no Stop of {user}")))
@@ -226,7 +241,7 @@ fn expect(said: &str, words: &str) -> Result<()> {
     }
 }
 
-fn expect_of(record: &Record, name: &str, value: &str) -> Result<()> {
+fn expect_attribute(record: &Record, name: &str, value: &str) -> Result<()> {
     match record.get(name).is_some_and(|found| found == value) {
         true => Ok(()),
         false => Err(Error::Unmet(format!("no {name} = {value} in {record:?}"))),
@@ -234,7 +249,7 @@ fn expect_of(record: &Record, name: &str, value: &str) -> Result<()> {
 }
 
 /// The node that owns a user's session.
-fn owner_of(stage: &Stage, user: &str) -> Result<u8> {
+fn owner_of(stage: &ChaosFixture, user: &str) -> Result<u8> {
     for node in stage.bed.nodes.values() {
         if sessions_of(stage, node.id)?
             .iter()
@@ -247,7 +262,7 @@ fn owner_of(stage: &Stage, user: &str) -> Result<u8> {
 }
 
 /// Returns the open, non-permanent sessions that `node` owns.
-fn sessions_of(stage: &Stage, node: u8) -> Result<Vec<SessionInfo>> {
+fn sessions_of(stage: &ChaosFixture, node: u8) -> Result<Vec<SessionInfo>> {
     let node = &stage.bed.nodes[&node];
     let tunnels: Vec<u16> = node.tunnels()?.iter().map(|tunnel| tunnel.tunnel_id).collect();
     let stays = |user: &str| {
@@ -262,7 +277,7 @@ fn sessions_of(stage: &Stage, node: u8) -> Result<Vec<SessionInfo>> {
     Ok(sessions)
 }
 
-fn session_of_another(stage: &Stage, node: u8) -> Result<SessionInfo> {
+fn session_on_other_node(stage: &ChaosFixture, node: u8) -> Result<SessionInfo> {
     for other in stage.bed.nodes.keys().filter(|id| **id != node) {
         if let Some(session) = sessions_of(stage, *other)?.pop() {
             return Ok(session);

@@ -10,28 +10,28 @@ use std::time::Duration;
 use holdfast_lab::cluster::disks::AUTOMATIC;
 use holdfast_lab::cluster::error::Result;
 use holdfast_lab::cluster::features::radius::{COA_PORT, name_of};
-use holdfast_lab::cluster::fixture::Stage;
-use holdfast_lab::cluster::process_faults::Ailment;
-use holdfast_lab::cluster::topology::{Bed, POOL};
+use holdfast_lab::cluster::fixture::ChaosFixture;
+use holdfast_lab::cluster::process_faults::ProcessFault;
+use holdfast_lab::cluster::topology::{ChaosLab, POOL};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::freeradius::{Record, SECRET};
 use holdfast_lab::load_generator::{Command, HangUp};
 use holdfast_lab::radclient;
 
-use super::{of_subscribers, record_checks, until};
-use crate::chaos::scenarios::restart::order;
+use super::{record_checks, subscriber_records, wait_until};
+use crate::chaos::scenarios::restart::move_groups;
 
 /// More than three reporting intervals. The checks tolerate the loss of one interval per failure.
-const TRAFFIC: Duration = Duration::from_secs(18);
+const TRAFFIC_DURATION: Duration = Duration::from_secs(18);
 /// This long after a node's return, the standing checks require its counters again.
-const BACK: Duration = Duration::from_secs(12);
+const REJOIN_TIME: Duration = Duration::from_secs(12);
 const IDLE_TIMEOUT_S: u32 = 8;
 
 /// A node loses its disk after the first Interim-Updates, and a node with a new ID takes its place.
-pub fn new_id(stage: &mut Stage) -> Result<()> {
+pub fn new_id(stage: &mut ChaosFixture) -> Result<()> {
     let [victim, ..] = begin(stage)?;
-    until(stage, "Interim-Updates for half of the sessions", |stage| {
-        let records = of_open_sessions(stage)?;
+    wait_until(stage, "Interim-Updates for half of the sessions", |stage| {
+        let records = open_session_records(stage)?;
         let interims = records
             .iter()
             .filter(|record| record["Acct-Status-Type"] == "Interim-Update");
@@ -43,11 +43,11 @@ pub fn new_id(stage: &mut Stage) -> Result<()> {
 }
 
 /// Each node in turn loses its disk and rejoins under its old ID, so that no original file is left.
-pub fn automatic(stage: &mut Stage) -> Result<()> {
+pub fn automatic(stage: &mut ChaosFixture) -> Result<()> {
     let nodes = begin(stage)?;
     restart_all_with(stage, "[cluster]\n", AUTOMATIC)?;
     for victim in nodes {
-        sleep(TRAFFIC);
+        sleep(TRAFFIC_DURATION);
         stage.bed.node(victim)?.kill()?;
         stage.bed.replace_disk(victim)?;
         stage.restore()?;
@@ -57,89 +57,89 @@ pub fn automatic(stage: &mut Stage) -> Result<()> {
 }
 
 /// A node shuts down cleanly, so no loss is tolerated, and restarts with truncated counter files.
-pub fn truncated(stage: &mut Stage) -> Result<()> {
+pub fn truncated(stage: &mut ChaosFixture) -> Result<()> {
     let [victim, ..] = begin(stage)?;
-    sleep(TRAFFIC / 3);
+    sleep(TRAFFIC_DURATION / 3);
     stage.bed.node(victim)?.terminate()?;
     stage.bed.truncate_counters(victim)?;
-    bring_back(stage, victim)?;
-    sleep(BACK);
+    restore_and_undrain(stage, victim)?;
+    sleep(REJOIN_TIME);
     end(stage)
 }
 
 /// A node dies just before another one returns, which then sends Stops.
-pub fn absent(stage: &mut Stage) -> Result<()> {
+pub fn absent(stage: &mut ChaosFixture) -> Result<()> {
     let [victim, absent, _] = begin(stage)?;
     stage.bed.node(absent)?.terminate()?;
-    sleep(TRAFFIC);
+    sleep(TRAFFIC_DURATION);
     stage.bed.node(victim)?.kill()?;
     stage.bed.node(absent)?.start()?;
     end_on(stage, absent)
 }
 
 /// The only node that forwards has a full disk, and is then killed.
-pub fn full_disk(stage: &mut Stage) -> Result<()> {
-    killed_with(stage, Ailment::FullDisk)
+pub fn full_disk(stage: &mut ChaosFixture) -> Result<()> {
+    killed_with(stage, ProcessFault::FullDisk)
 }
 
 /// Like [`full_disk`] with a stalled disk, which also stops the node's session table.
-pub fn stalled_disk(stage: &mut Stage) -> Result<()> {
-    killed_with(stage, Ailment::StalledDisk)
+pub fn stalled_disk(stage: &mut ChaosFixture) -> Result<()> {
+    killed_with(stage, ProcessFault::StalledDisk)
 }
 
 /// The only forwarding node is partitioned from the owners, and busy sessions must not time out. Afterwards,
 /// idle sessions must time out although that node is dead.
-pub fn idle(stage: &mut Stage) -> Result<()> {
+pub fn idle(stage: &mut ChaosFixture) -> Result<()> {
     let [victim, ..] = begin(stage)?;
     forward_only_through(stage, victim, |bed| {
-        bed.mesh.mute(victim);
-        bed.mesh.deafen(victim);
+        bed.mesh.drop_from(victim);
+        bed.mesh.drop_to(victim);
         Ok(())
     })?;
     stage.restore()?;
     expect_all_online(stage)?;
-    stage.simulator.ask(&Command::Ping {
+    stage.simulator.request(&Command::Ping {
         interval_ms: 0,
         host: None,
         fast_sessions: 0,
         fast_interval_us: 0,
     })?;
     stage.bed.node(victim)?.kill()?;
-    until(stage, "the idle timeouts", |stage| {
-        Ok(of_open_sessions(stage)?.is_empty())
+    wait_until(stage, "the idle timeouts", |stage| {
+        Ok(open_session_records(stage)?.is_empty())
     })?;
-    bring_back(stage, victim)
+    restore_and_undrain(stage, victim)
 }
 
 /// Two nodes are upgraded, one of them with damaged files, and are rolled back. Sessions end in both states.
-pub fn mixed(stage: &mut Stage) -> Result<()> {
+pub fn mixed(stage: &mut ChaosFixture) -> Result<()> {
     let ([previous, new], [first, second, _]) = (stage.bed.programs()?, begin(stage)?);
-    let switch = |stage: &mut Stage, id, program: &Path, is_damaged| {
-        sleep(TRAFFIC / 3);
+    let switch = |stage: &mut ChaosFixture, id, program: &Path, is_damaged| {
+        sleep(TRAFFIC_DURATION / 3);
         stage.bed.node(id)?.terminate()?;
         if is_damaged {
             stage.bed.truncate_counters(id)?;
         }
         stage.bed.node(id)?.set_program(program);
-        bring_back(stage, id)
+        restore_and_undrain(stage, id)
     };
     switch(stage, first, &new, false)?;
     switch(stage, second, &new, true)?;
     switch(stage, first, &previous, false)?;
     switch(stage, first, &new, false)?;
-    sleep(BACK);
+    sleep(REJOIN_TIME);
     expect_all_online(stage)?;
     hang_up_from(stage, stage.setting.sessions / 2)?;
     switch(stage, first, &previous, false)?;
     switch(stage, second, &previous, false)?;
-    sleep(BACK);
+    sleep(REJOIN_TIME);
     hang_up_from(stage, 0)
 }
 
 /// Stops the HELLOs and returns the first three nodes.
-fn begin(stage: &mut Stage) -> Result<[u8; 3]> {
+fn begin(stage: &mut ChaosFixture) -> Result<[u8; 3]> {
     // Each HELLO is a log entry. They would slow down the restarts, and use up the log's reserve on a full disk.
-    stage.simulator.ask(&Command::Probe {
+    stage.simulator.request(&Command::Probe {
         interval_ms: 0,
         repeat_ms: 0,
     })?;
@@ -148,50 +148,52 @@ fn begin(stage: &mut Stage) -> Result<[u8; 3]> {
     Ok([nodes[0], nodes[1], nodes[2]])
 }
 
-fn end(stage: &mut Stage) -> Result<()> {
+fn end(stage: &mut ChaosFixture) -> Result<()> {
     expect_all_online(stage)?;
     hang_up_from(stage, 0)?;
     stage.restore()
 }
 
 /// Drains the other nodes in turn, so that this node sends most of the Stops.
-fn end_on(stage: &mut Stage, owner: u8) -> Result<()> {
+fn end_on(stage: &mut ChaosFixture, owner: u8) -> Result<()> {
     let others = Vec::from_iter(stage.bed.nodes.keys().copied().filter(|id| *id != owner));
-    order(&mut stage.bed, "undrain", owner, |groups| groups > 0)?;
+    move_groups(&mut stage.bed, "undrain", owner, |groups| groups > 0)?;
     for id in &others {
         if stage.bed.node(*id)?.pid().is_some() {
-            order(&mut stage.bed, "drain", *id, |groups| groups == 0)?;
+            move_groups(&mut stage.bed, "drain", *id, |groups| groups == 0)?;
         }
     }
     end(stage)?;
-    others.into_iter().try_for_each(|id| bring_back(stage, id))
+    others
+        .into_iter()
+        .try_for_each(|id| restore_and_undrain(stage, id))
 }
 
-fn killed_with(stage: &mut Stage, ailment: Ailment) -> Result<()> {
+fn killed_with(stage: &mut ChaosFixture, ailment: ProcessFault) -> Result<()> {
     let [victim, ..] = begin(stage)?;
-    forward_only_through(stage, victim, |bed| bed.node(victim)?.inflict(ailment))?;
+    forward_only_through(stage, victim, |bed| bed.node(victim)?.inject_fault(ailment))?;
     stage.bed.node(victim)?.kill()?;
     // Without this, the keeper would make up for the missing reports.
     stage.bed.truncate_counters(victim)?;
-    bring_back(stage, victim)?;
+    restore_and_undrain(stage, victim)?;
     end(stage)
 }
 
 /// Sets a short idle timeout by CoA, then routes all traffic through a drained, faulty node for longer than
 /// that timeout.
 fn forward_only_through(
-    stage: &mut Stage,
+    stage: &mut ChaosFixture,
     node: u8,
-    fault: impl FnOnce(&mut Bed) -> Result<()>,
+    fault: impl FnOnce(&mut ChaosLab) -> Result<()>,
 ) -> Result<()> {
-    order(&mut stage.bed, "drain", node, |groups| groups == 0)?;
+    move_groups(&mut stage.bed, "drain", node, |groups| groups == 0)?;
     for subscriber in 0..stage.setting.sessions {
         let change = format!("User-Name={},Idle-Timeout={IDLE_TIMEOUT_S}", name_of(subscriber));
         let target = (Ipv4Addr::new(10, 2, node, 2), COA_PORT).into();
-        let reply = radclient::repeat(&stage.bed.core, target, "coa", &change, SECRET, 10)?;
+        let reply = radclient::send_with_retries(&stage.bed.core, target, "coa", &change, SECRET, 10)?;
         expect_that(reply.contains("Received CoA-ACK"), || reply.clone())?;
     }
-    let route = |bed: &Bed, verb| -> Result<()> {
+    let route = |bed: &ChaosLab, verb| -> Result<()> {
         // Use a separate routing table, because the nodes announce routes that are more specific than the
         // pool.
         let router = &bed.router(2).namespace;
@@ -200,31 +202,31 @@ fn forward_only_through(
         bed.route_lacs_to(verb, node)
     };
     route(&stage.bed, "add")?;
-    let outcome = fault(&mut stage.bed).map(|()| sleep(TRAFFIC));
+    let outcome = fault(&mut stage.bed).map(|()| sleep(TRAFFIC_DURATION));
     route(&stage.bed, "del").and(outcome)
 }
 
-fn restart_all_with(stage: &mut Stage, old: &str, new: &str) -> Result<()> {
+fn restart_all_with(stage: &mut ChaosFixture, old: &str, new: &str) -> Result<()> {
     for id in Vec::from_iter(stage.bed.nodes.keys().copied()) {
         stage.bed.node(id)?.terminate()?;
         stage
             .bed
             .node(id)?
             .edit_configuration(|text| text.replace(old, new))?;
-        bring_back(stage, id)?;
+        restore_and_undrain(stage, id)?;
     }
     Ok(())
 }
 
-fn bring_back(stage: &mut Stage, node: u8) -> Result<()> {
+fn restore_and_undrain(stage: &mut ChaosFixture, node: u8) -> Result<()> {
     stage.restore()?;
     stage.bed.command_cluster("undrain", node)
 }
 
-fn expect_all_online(stage: &mut Stage) -> Result<()> {
+fn expect_all_online(stage: &mut ChaosFixture) -> Result<()> {
     let (report, all) = (stage.simulator.report()?, stage.setting.sessions);
     if report.sessions_open != u64::from(all) {
-        stage.breach(format!(
+        stage.violation(format!(
             "only {} of {all} busy sessions are left: {:?}",
             report.sessions_open, report.losses
         ));
@@ -233,21 +235,21 @@ fn expect_all_online(stage: &mut Stage) -> Result<()> {
 }
 
 /// Ends the sessions from this number on, and waits for their Stops.
-fn hang_up_from(stage: &mut Stage, from: u32) -> Result<()> {
-    stage.simulator.ask(&Command::HangUp {
+fn hang_up_from(stage: &mut ChaosFixture, from: u32) -> Result<()> {
+    stage.simulator.request(&Command::HangUp {
         from,
         sessions: None,
         by: HangUp::Disconnect,
     })?;
-    until(stage, "the Stops", |stage| {
-        Ok(record_checks::open(&of_open_sessions(stage)?).len() <= from as usize)
+    wait_until(stage, "the Stops", |stage| {
+        Ok(record_checks::open(&open_session_records(stage)?).len() <= from as usize)
     })
 }
 
-fn of_open_sessions(stage: &Stage) -> Result<Vec<Record>> {
+fn open_session_records(stage: &ChaosFixture) -> Result<Vec<Record>> {
     // Callers poll this, and reading all records is expensive.
     sleep(Duration::from_millis(200));
-    let records = of_subscribers(stage)?;
+    let records = subscriber_records(stage)?;
     let open = record_checks::open(&records);
     Ok(records
         .iter()

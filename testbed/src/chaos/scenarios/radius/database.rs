@@ -6,29 +6,29 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use holdfast_host::command::own_program;
+use holdfast_host::command::current_executable;
 use holdfast_lab::cluster::error::{Error, Result};
-use holdfast_lab::cluster::features::radius::{LINES, leases};
-use holdfast_lab::cluster::fixture::Stage;
+use holdfast_lab::cluster::features::radius::{SUBSCRIBERS, leases};
+use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::topology::FIRST_LAC;
 use holdfast_lab::load_generator::{Command, HangUp, Plan, Session, SessionState, Simulator};
 
-use super::POLL;
+use super::POLL_INTERVAL;
 
 /// User name pattern, with a number for the `%`. Each of these users may have one session.
 const USER: &str = "q%";
 const TUNNELS: u32 = 8;
 /// Address of this scenario's LAC, above those of the default LACs.
 const LAC: Ipv4Addr = Ipv4Addr::new(10, 10, 1, 100);
-const LIMIT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// A released lease becomes available in the next second.
-const LEASE_ENDS: Duration = Duration::from_secs(2);
+const LEASE_RELEASE_DELAY: Duration = Duration::from_secs(2);
 
 /// Kills each node in turn. After each kill, all subscribers hang up and log in again.
-pub fn takeovers(stage: &mut Stage) -> Result<()> {
+pub fn failovers(stage: &mut ChaosFixture) -> Result<()> {
     assert!(LAC > FIRST_LAC);
-    let mut lines = subscribers(stage, LAC, LINES.into(), USER)?;
-    all_in(stage, &mut lines, "at first")?;
+    let mut lines = subscribers(stage, LAC, SUBSCRIBERS.into(), USER)?;
+    expect_all_log_in(stage, &mut lines, "at first")?;
     // Verify that Simultaneous-Use is enforced, or the rest would prove nothing.
     let mut twice = subscribers(stage, Ipv4Addr::from(u32::from(LAC) + 50), 1, "q0")?;
     let second = dial(&mut twice)?;
@@ -41,39 +41,39 @@ pub fn takeovers(stage: &mut Stage) -> Result<()> {
     let nodes: Vec<u8> = stage.bed.nodes.keys().copied().collect();
     for node in nodes {
         let stops = stops(stage)?;
-        stage.event(|bed| bed.node(node)?.kill())?;
-        lines.ask(&Command::HangUp {
+        stage.measure_event(|bed| bed.node(node)?.kill())?;
+        lines.request(&Command::HangUp {
             from: 0,
             sessions: None,
             by: HangUp::Terminate,
         })?;
-        let deadline = Instant::now() + LIMIT;
-        while self::stops(stage)? < stops + usize::from(LINES) {
+        let deadline = Instant::now() + TIMEOUT;
+        while self::stops(stage)? < stops + usize::from(SUBSCRIBERS) {
             if Instant::now() > deadline {
                 return Err(Error::Unmet(format!(
                     "the Stops of all who were in when node {node} died"
                 )));
             }
-            std::thread::sleep(POLL * 10);
+            std::thread::sleep(POLL_INTERVAL * 10);
         }
         // While a member is unreachable, released addresses stay in hold-down, because it might still forward
         // for them.
         stage.restore()?;
-        std::thread::sleep(LEASE_ENDS);
-        all_in(stage, &mut lines, &format!("after the death of node {node}"))?;
+        std::thread::sleep(LEASE_RELEASE_DELAY);
+        expect_all_log_in(stage, &mut lines, &format!("after the death of node {node}"))?;
     }
     // Both the stale sessions, which still count for Simultaneous-Use, and the new calls are spread over all
     // nodes.
-    lines.ask(&Command::HangUp {
+    lines.request(&Command::HangUp {
         from: 0,
         sessions: None,
         by: HangUp::PowerLoss,
     })?;
-    all_in(stage, &mut lines, "after a loss of power")?;
+    expect_all_log_in(stage, &mut lines, "after a loss of power")?;
     Ok(())
 }
 
-fn subscribers(stage: &Stage, source: Ipv4Addr, sessions: u32, user: &str) -> Result<Simulator> {
+fn subscribers(stage: &ChaosFixture, source: Ipv4Addr, sessions: u32, user: &str) -> Result<Simulator> {
     let plan = Plan {
         lacs: 1,
         source: source.into(),
@@ -83,42 +83,45 @@ fn subscribers(stage: &Stage, source: Ipv4Addr, sessions: u32, user: &str) -> Re
         seed: stage.setting.seed,
         ..stage.bed.plan()
     };
-    Ok(Simulator::spawn_by(stage.bed.lac.command(own_program()), &plan)?)
+    Ok(Simulator::spawn_by(
+        stage.bed.lac.command(current_executable()),
+        &plan,
+    )?)
 }
 
 /// Dials all subscribers and returns their resulting states.
 fn dial(lines: &mut Simulator) -> Result<Vec<Session>> {
     let sessions = lines.sessions()?.len();
     lines.dial(u32::try_from(sessions).unwrap_or(u32::MAX), None)?;
-    lines.wait_until("the calls", LIMIT, |report| {
+    lines.wait_until("the calls", TIMEOUT, |report| {
         report.sessions_asked > 0 && report.sessions_pending == 0
     })?;
     Ok(lines.sessions()?)
 }
 
 /// Dials all subscribers and checks that each logs in and gets a distinct lease.
-fn all_in(stage: &mut Stage, lines: &mut Simulator, when: &str) -> Result<()> {
+fn expect_all_log_in(stage: &mut ChaosFixture, lines: &mut Simulator, when: &str) -> Result<()> {
     let sessions = dial(lines)?;
     let refused = sessions
         .iter()
         .filter(|session| session.state != SessionState::Open);
     let refused: Vec<_> = refused.collect();
     if let Some(first) = refused.first() {
-        stage.breach(format!(
-            "{when}: {} of {LINES} are not let in: {first:?}",
+        stage.violation(format!(
+            "{when}: {} of {SUBSCRIBERS} are not let in: {first:?}",
             refused.len()
         ));
     }
     let has: BTreeSet<_> = sessions.iter().filter_map(|session| session.address).collect();
     let are_leases = has.iter().all(|address| leases().contains(address));
     if refused.is_empty() && !(are_leases && has.len() == sessions.len()) {
-        stage.breach(format!("{when}: not everybody has a lease of his own: {has:?}"));
+        stage.violation(format!("{when}: not everybody has a lease of his own: {has:?}"));
     }
     Ok(())
 }
 
 /// Counts the Stops of this scenario's users, ignoring retransmissions.
-fn stops(stage: &Stage) -> Result<usize> {
+fn stops(stage: &ChaosFixture) -> Result<usize> {
     let records = stage.bed.radius()?.accounting();
     let stops = records.iter().filter(|record| {
         record["Acct-Status-Type"] == "Stop"

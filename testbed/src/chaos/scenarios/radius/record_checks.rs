@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 pub use holdfast_lab::freeradius::Record;
 
 /// Attributes that may differ between retransmissions of a record: the time and the sender.
-const OF_THE_COPY: [&str; 5] = [
+const PER_COPY_ATTRIBUTES: [&str; 5] = [
     "Acct-Delay-Time",
     "Timestamp",
     "Acct-Unique-Session-Id",
@@ -14,7 +14,7 @@ const OF_THE_COPY: [&str; 5] = [
     "Packet-Src-IP-Address",
 ];
 /// Attributes that must be equal in all records of a session.
-const OF_THE_SESSION: [&str; 4] = [
+const PER_SESSION_ATTRIBUTES: [&str; 4] = [
     "User-Name",
     "Framed-IP-Address",
     "NAS-Port-Id",
@@ -30,20 +30,20 @@ const COUNTERS: [(&str, &str); 5] = [
 ];
 
 /// The address of each online subscriber by user name, according to the simulator.
-pub type Living = BTreeMap<String, String>;
+pub type OnlineUsers = BTreeMap<String, String>;
 
 /// Returns the IDs of the sessions that have no Stop.
 pub fn open(records: &[Record]) -> Vec<&str> {
     let sessions = by_session(records);
     let open = sessions
         .into_iter()
-        .filter(|(_, of_it)| !of_it.iter().any(|record| is(record, "Stop")));
+        .filter(|(_, of_it)| !of_it.iter().any(|record| has_status(record, "Stop")));
     open.map(|(id, _)| id).collect()
 }
 
 /// Lists missing records: each online user needs exactly one open session with the right address, and each
 /// ended session needs a Stop.
-pub fn missing(records: &[Record], living: &Living) -> Vec<String> {
+pub fn missing(records: &[Record], living: &OnlineUsers) -> Vec<String> {
     let sessions = by_session(records);
     let open = open(records);
     let mut users: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
@@ -70,19 +70,19 @@ pub fn missing(records: &[Record], living: &Living) -> Vec<String> {
 }
 
 /// Lists all inconsistencies within sessions, and overlapping sessions with the same user or address.
-pub fn faults(records: &[Record]) -> Vec<String> {
+pub fn inconsistencies(records: &[Record]) -> Vec<String> {
     let sessions = by_session(records);
     let mut faults: Vec<String> = sessions
         .iter()
         .flat_map(|(id, of_it)| {
-            of_session(of_it)
+            check_session(of_it)
                 .into_iter()
                 .map(move |fault| format!("session {id}: {fault}"))
         })
         .collect();
     let lives: Vec<_> = sessions
         .iter()
-        .filter_map(|(id, of_it)| Life::of(id, of_it))
+        .filter_map(|(id, of_it)| SessionSpan::of(id, of_it))
         .collect();
     for (at, one) in lives.iter().enumerate() {
         for other in &lives[at + 1..] {
@@ -105,7 +105,9 @@ pub fn faults(records: &[Record]) -> Vec<String> {
 
 /// The time of a session's Start, plus the session time in its Stop.
 pub fn billed_end(records: &[Record], id: &str) -> Option<u64> {
-    Life::of(id, by_session(records).get(id)?)?.end.checked_add(1)
+    SessionSpan::of(id, by_session(records).get(id)?)?
+        .end
+        .checked_add(1)
 }
 
 fn by_session(records: &[Record]) -> BTreeMap<&str, Vec<&Record>> {
@@ -117,7 +119,7 @@ fn by_session(records: &[Record]) -> BTreeMap<&str, Vec<&Record>> {
     sessions
 }
 
-fn is(record: &Record, status: &str) -> bool {
+fn has_status(record: &Record, status: &str) -> bool {
     record
         .get("Acct-Status-Type")
         .is_some_and(|found| found == status)
@@ -128,13 +130,13 @@ fn number(record: &Record, name: &str) -> u64 {
 }
 
 /// Checks the records of one session, given in arrival order.
-fn of_session(records: &[&Record]) -> Vec<String> {
+fn check_session(records: &[&Record]) -> Vec<String> {
     let mut faults = Vec::new();
     for status in ["Start", "Stop"] {
         let copies: Vec<Record> = records
             .iter()
-            .filter(|record| is(record, status))
-            .map(|record| said(record))
+            .filter(|record| has_status(record, status))
+            .map(|record| normalized(record))
             .collect();
         if let Some(other) = copies.iter().find(|copy| **copy != copies[0]) {
             faults.push(format!(
@@ -143,18 +145,18 @@ fn of_session(records: &[&Record]) -> Vec<String> {
             ));
         }
     }
-    if !is(records[0], "Start") {
+    if !has_status(records[0], "Start") {
         faults.push(format!("no Start before {:?}", records[0]));
     }
-    let first_stop = records.iter().position(|record| is(record, "Stop"));
+    let first_stop = records.iter().position(|record| has_status(record, "Stop"));
     if let Some(late) = records
         .iter()
         .skip(first_stop.unwrap_or(records.len()))
-        .find(|record| !is(record, "Stop"))
+        .find(|record| !has_status(record, "Stop"))
     {
         faults.push(format!("after its Stop: {late:?}"));
     }
-    for name in OF_THE_SESSION {
+    for name in PER_SESSION_ATTRIBUTES {
         if let Some(other) = records
             .iter()
             .find(|record| record.get(name) != records[0].get(name))
@@ -169,7 +171,7 @@ fn of_session(records: &[&Record]) -> Vec<String> {
         let counted: Vec<u64> = records
             .iter()
             // A late retransmission of the Start has no counters.
-            .filter(|record| !is(record, "Start"))
+            .filter(|record| !has_status(record, "Start"))
             .map(|record| number(record, high) << 32 | number(record, low))
             .collect();
         if !counted.is_sorted() {
@@ -180,15 +182,15 @@ fn of_session(records: &[&Record]) -> Vec<String> {
 }
 
 /// Returns the record without the attributes that differ between retransmissions.
-fn said(record: &Record) -> Record {
+fn normalized(record: &Record) -> Record {
     let mut said = record.clone();
-    said.retain(|name, _| !OF_THE_COPY.contains(&name.as_str()));
+    said.retain(|name, _| !PER_COPY_ATTRIBUTES.contains(&name.as_str()));
     said
 }
 
 /// A session's start and end in Unix seconds, according to its Start and Stop.
 #[derive(Debug)]
-struct Life<'a> {
+struct SessionSpan<'a> {
     id: &'a str,
     user: Option<&'a String>,
     address: Option<&'a String>,
@@ -196,10 +198,10 @@ struct Life<'a> {
     end: u64,
 }
 
-impl<'a> Life<'a> {
+impl<'a> SessionSpan<'a> {
     fn of(id: &'a str, records: &[&'a Record]) -> Option<Self> {
-        let start = records.iter().find(|record| is(record, "Start"))?;
-        let stop = records.iter().find(|record| is(record, "Stop"));
+        let start = records.iter().find(|record| has_status(record, "Start"))?;
+        let stop = records.iter().find(|record| has_status(record, "Stop"));
         let begin = number(start, "Timestamp") - number(start, "Acct-Delay-Time");
         // Subtract one second, so that rounding does not cause an overlap.
         let end = stop.map_or(u64::MAX, |stop| {
@@ -235,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_right_has_no_fault() {
+    fn consistent_records_pass() {
         let octets = |octets| [("Acct-Input-Octets", octets)];
         let records = [
             record("a", "Start", &[]),
@@ -255,13 +257,13 @@ mod tests {
                 ],
             ),
         ];
-        assert_eq!(faults(&records), Vec::<String>::new());
+        assert_eq!(inconsistencies(&records), Vec::<String>::new());
         assert_eq!(open(&records), ["b", "c"]);
     }
 
     #[test]
-    fn who_is_in_has_one_session_that_is_open_and_nobody_else_has() {
-        let living = |all: &[&str]| -> Living {
+    fn only_online_users_have_exactly_one_open_session() {
+        let living = |all: &[&str]| -> OnlineUsers {
             let all = all.iter();
             all.map(|name| ((*name).to_owned(), (*name).to_owned())).collect()
         };
@@ -275,7 +277,7 @@ mod tests {
             let found = missing(&records, &living(who));
             assert!(found.len() == 1 && found[0].contains(what), "{found:?}");
         }
-        let elsewhere = Living::from([("a".into(), "c".into())]);
+        let elsewhere = OnlineUsers::from([("a".into(), "c".into())]);
         assert!(missing(&records, &elsewhere)[0].contains("a is in with c"));
         let twice = [
             record("a", "Start", &[]),
@@ -285,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn every_fault_is_found() {
+    fn each_kind_of_inconsistency_is_detected() {
         let octets = |octets| [("Acct-Input-Octets", octets)];
         for (records, fault) in [
             (
@@ -347,7 +349,7 @@ mod tests {
                 "same user",
             ),
         ] {
-            let found = faults(&records);
+            let found = inconsistencies(&records);
             assert!(found.len() == 1 && found[0].contains(fault), "{fault}: {found:?}");
         }
     }

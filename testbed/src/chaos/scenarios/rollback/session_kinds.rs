@@ -5,12 +5,12 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use holdfast_host::Error;
-use holdfast_host::command::own_program;
+use holdfast_host::command::current_executable;
 use holdfast_lab::caller::v3::Transport;
 use holdfast_lab::capture::retry;
 use holdfast_lab::cluster::error::Result;
 use holdfast_lab::cluster::next_lns;
-use holdfast_lab::cluster::topology::{ANYCAST, Bed, CORE, FIRST_LAC, LACS};
+use holdfast_lab::cluster::topology::{ANYCAST, CORE, ChaosLab, FIRST_LAC, LACS};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::load_generator::{Command, Plan, Simulator};
 use holdfast_lab::node_api;
@@ -81,7 +81,7 @@ pub struct Callers {
 
 impl Callers {
     /// Adds the profiles to every node's configuration, and starts the LACs.
-    pub fn start(bed: &Bed) -> Result<Self> {
+    pub fn start(bed: &ChaosLab) -> Result<Self> {
         bed.router(2)
             .namespace
             .ip(&format!("route add {ANYCAST} via 10.30.0.1"))?;
@@ -103,7 +103,7 @@ impl Callers {
                 ..bed.plan()
             };
             adjust(&mut plan);
-            lacs.push(Simulator::spawn_by(bed.lac.command(own_program()), &plan)?);
+            lacs.push(Simulator::spawn_by(bed.lac.command(current_executable()), &plan)?);
         }
         let forward = next_lns::sections().replace("\"any\"", "\"switched\"");
         for node in bed.nodes.values() {
@@ -117,9 +117,9 @@ impl Callers {
     }
 
     /// Closes all tunnels, so that the standing checks see the Stops of these calls too.
-    pub fn close(mut self, bed: &Bed) -> Result<()> {
+    pub fn close(mut self, bed: &ChaosLab) -> Result<()> {
         for lac in &mut self.lacs {
-            lac.ask(&Command::Close)?;
+            lac.request(&Command::Close)?;
         }
         Ok(retry(|| {
             let mut open = node_api::tunnels(&bed.nodes[&1].socket()).map_err(Error::unmet)?;
@@ -128,8 +128,9 @@ impl Callers {
         })?)
     }
 
-    /// Places more calls of every kind, and checks that these and all earlier ones are up and have never been disturbed.
-    pub fn place_and_check(&mut self, bed: &Bed) -> Result<()> {
+    /// Places more calls of every kind, and checks that these and all earlier ones are up and have never been
+    /// disturbed.
+    pub fn place_and_check(&mut self, bed: &ChaosLab) -> Result<()> {
         self.placed += u64::from(CALLS);
         for (lac, Kind { name, .. }) in self.lacs.iter_mut().zip(KINDS) {
             lac.dial(CALLS, None)?;

@@ -44,7 +44,7 @@ const SEVERE: [Fault; 8] = [
     Fault::StalledDisk,
 ];
 /// Faults used to break the quorum. A shutdown is unsuitable, because it would wait for a quorum.
-const FINAL: [Fault; 4] = [Fault::Kill, Fault::Freeze, Fault::Partition, Fault::StalledDisk];
+const QUORUM_BREAKING: [Fault; 4] = [Fault::Kill, Fault::Freeze, Fault::Partition, Fault::StalledDisk];
 const MILD: [Fault; 6] = [
     Fault::FullDisk,
     Fault::SlowDisk,
@@ -65,8 +65,8 @@ pub struct Step {
     pub pause: Duration,
 }
 
-/// Episodes of overlapping faults. One node is always spared, so no session may be lost. The first episode replaces a node
-/// and loses the quorum, so that a short run has both.
+/// Episodes of overlapping faults. One node is always spared, so no session may be lost. The first episode
+/// replaces a node and loses the quorum, so that a short run has both.
 pub fn episodes(seed: u64, members: usize) -> impl Iterator<Item = Vec<Step>> {
     let (mut rng, mut severe) = (StdRng::seed_from_u64(seed), SEVERE);
     (0..).map(move |number| {
@@ -84,7 +84,7 @@ pub fn episodes(seed: u64, members: usize) -> impl Iterator<Item = Vec<Step>> {
             faults.extend(
                 victims[1..members.div_ceil(2)]
                     .iter()
-                    .map(|victim| (pick(&FINAL), *victim)),
+                    .map(|victim| (pick(&QUORUM_BREAKING), *victim)),
             );
         }
         let step = |(at, &(fault, member))| {
@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_hour_has_every_fault_spares_a_node_and_depends_only_on_the_seed() {
+    fn schedule_is_deterministic_covers_all_faults_and_spares_a_node() {
         let hour = |seed| Vec::from_iter(episodes(seed, 3).take(50));
         assert_eq!(hour(1), hour(1));
         assert_ne!(hour(1), hour(2));

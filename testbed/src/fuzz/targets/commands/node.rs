@@ -8,18 +8,18 @@ use holdfast_aaa::Filters;
 use holdfast_cluster::table::Tunnel;
 use holdfast_cluster::{Replica, Table};
 use holdfast_config::{Config, test_config};
-use holdfast_control::engine::{Clock, SharedState, Surroundings};
+use holdfast_control::engine::{Clock, ControlPlaneState, EngineHandles};
 use holdfast_dataplane::ipsec::Interface;
-use holdfast_dataplane::xdp::{Capacity, Plan};
+use holdfast_dataplane::xdp::{Capacity, XdpPlanner};
 use holdfast_dataplane::{ForwardingTable, TableUpdate};
 use holdfast_protocol::SessionIds;
 use holdfast_runtime::messages::ShardSender;
 use holdfast_runtime::table::engine::TableEngine;
 use holdfast_runtime::table::forwarding::Forwarding;
 use holdfast_runtime::table::forwarding::packet_path::PacketPath;
-use holdfast_runtime::table::forwarding::route_sync::Reach;
+use holdfast_runtime::table::forwarding::route_sync::RouteSync;
 use holdfast_runtime::table::indexes::directory::{Directory, TunnelFacts};
-use holdfast_runtime::table::thread::handle::{self, TableEnd};
+use holdfast_runtime::table::thread::handle::{self, TableReceiver};
 use holdfast_telemetry::metrics::Metrics;
 
 use super::{ME, now, rows};
@@ -34,14 +34,14 @@ static CONFIG: LazyLock<Arc<Config>> = LazyLock::new(|| {
 });
 
 pub(super) struct Node {
-    shared: SharedState,
-    requests: TableEnd,
+    shared: ControlPlaneState,
+    requests: TableReceiver,
     packets: Packets,
 }
 
 /// The fast path's plan, which contains a forwarding table.
 #[derive(Clone, Debug)]
-struct Packets(Arc<Mutex<Plan>>);
+struct Packets(Arc<Mutex<XdpPlanner>>);
 
 #[derive(Debug)]
 struct StoppedClock;
@@ -51,7 +51,7 @@ impl Node {
     pub(super) fn start(table: &Table) -> (Self, Forwarding) {
         let metrics = Arc::<Metrics>::default();
         let (handle, requests) = handle::channel(ME, metrics.clone());
-        let surroundings = Surroundings {
+        let surroundings = EngineHandles {
             config: Arc::new(CONFIG.clone().into()),
             table: handle,
             directory: Arc::new(Directory::new(1)),
@@ -60,11 +60,11 @@ impl Node {
             clock: Arc::new(StoppedClock),
             metrics,
         };
-        let shared = SharedState::new(surroundings, table, true);
-        let plan = Plan::new(&CONFIG.node.listen, Capacity::new(16)).with_trunks(&[String::new()]);
+        let shared = ControlPlaneState::new(surroundings, table, true);
+        let plan = XdpPlanner::new(&CONFIG.node.listen, Capacity::new(16)).with_trunks(&[String::new()]);
         let packets = Packets(Arc::new(Mutex::new(plan)));
         let filters = Arc::new(Filters::new(&CONFIG.filters, &Filters::default()));
-        let mut forwarding = shared.forwarding(Box::new(packets.clone()), Reach::default(), filters);
+        let mut forwarding = shared.forwarding(Box::new(packets.clone()), RouteSync::default(), filters);
         forwarding.rebuild(now(table), table);
         shared.table.published().accounting.rebuild(table);
         (

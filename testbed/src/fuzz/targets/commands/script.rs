@@ -102,12 +102,12 @@ impl Script {
                 tunnel_id,
                 life: life.saturating_add(1),
             }),
-            11..=15 => self.step_of_cluster(operation, tunnel_id >> 8, a),
+            11..=15 => self.cluster_step(operation, tunnel_id >> 8, a),
             _ => self.step_with_damage(operation, change, new, session, arguments),
         }
     }
 
-    fn step_of_cluster(&mut self, operation: u8, group: u32, argument: u8) {
+    fn cluster_step(&mut self, operation: u8, group: u32, argument: u8) {
         let sequence = u64::from(argument & 7);
         match operation {
             11 => (0..=argument & 15).for_each(|_| self.push(self.tick())),

@@ -8,7 +8,7 @@ use super::*;
 
 const LINES: u64 = 40_000;
 /// The server's time per request, which gives 300 replies per second.
-const SERVICE: Duration = Duration::from_micros(3_333);
+const SERVICE_TIME: Duration = Duration::from_micros(3_333);
 /// Capacity of the server's queue (FreeRADIUS's `max_requests`). The excess is dropped.
 const SERVER_QUEUE: usize = 16_384;
 
@@ -19,10 +19,10 @@ enum Event {
 }
 
 /// The state of the simulated subscribers and server.
-struct Crowd {
-    bench: Bench,
+struct LoginStorm {
+    bench: ClientFixture,
     events: BinaryHeap<Reverse<(Duration, Event)>>,
-    queue: VecDeque<Sent>,
+    queue: VecDeque<SentPacket>,
     /// Number of replies that the server has sent.
     answered: u64,
     online: BTreeSet<u64>,
@@ -30,7 +30,7 @@ struct Crowd {
     deaths: u64,
 }
 
-impl Crowd {
+impl LoginStorm {
     fn next(&mut self) {
         let timer = self.bench.client.poll_timeout();
         let event = self.events.peek().map(|Reverse((at, _))| *at);
@@ -38,25 +38,27 @@ impl Crowd {
             (Some(timer), event) if event.is_none_or(|event| timer <= event) => {
                 self.bench.now = self.bench.now.max(timer);
                 let (now, drawn) = (self.bench.now, &mut self.bench.drawn);
-                self.bench.client.handle_timeout(now, &mut || spread(drawn));
+                self.bench
+                    .client
+                    .handle_timeout(now, &mut || pseudo_random(drawn));
                 self.bench.drain();
             }
             _ => {
                 let Reverse((at, event)) = self.events.pop().expect("somebody is still offline");
                 self.bench.now = self.bench.now.max(at);
                 match event {
-                    Event::Dials(line) => self.bench.ask(ask(line, "bob")).expect("taken"),
+                    Event::Dials(line) => self.bench.submit(login_request(line, "bob")).expect("taken"),
                     Event::Serves => self.serve(),
                 }
             }
         }
         for output in std::mem::take(&mut self.bench.outputs) {
-            self.carry_out(output);
+            self.handle_output(output);
         }
     }
 
     fn serve(&mut self) {
-        let at = self.bench.now + SERVICE;
+        let at = self.bench.now + SERVICE_TIME;
         self.events.push(Reverse((at, Event::Serves)));
         if let Some(request) = self.queue.pop_front() {
             self.answered += 1;
@@ -64,14 +66,14 @@ impl Crowd {
         }
     }
 
-    fn carry_out(&mut self, output: Output) {
+    fn handle_output(&mut self, output: Output) {
         match output {
             Output::Send {
                 endpoint,
                 socket,
                 octets,
             } => {
-                let sent = Sent {
+                let sent = SentPacket {
                     endpoint,
                     socket,
                     octets,
@@ -96,21 +98,21 @@ impl Crowd {
 }
 
 /// A pseudo-random generator that covers all byte values, so that jitter takes effect.
-fn spread(drawn: &mut u8) -> [u8; 16] {
+fn pseudo_random(drawn: &mut u8) -> [u8; 16] {
     *drawn = drawn.wrapping_mul(5).wrapping_add(113);
     [*drawn; 16]
 }
 
 #[test]
-fn forty_thousand_lines_are_online_in_two_hundred_seconds_and_each_is_judged_once() {
-    let bench = Bench::new(vec![server(1, 1), server(2, 2)]);
+fn storm_of_40000_logins_completes_in_200_s_without_wasted_requests() {
+    let bench = ClientFixture::new(vec![server(1, 1), server(2, 2)]);
     let began = bench.now;
     let dials = (0..LINES).map(|line| {
         // All lines connect within five seconds, as fast as sessions can be set up.
         let at = began + Duration::from_secs(5).mul_f64(line as f64 / LINES as f64);
         Reverse((at, Event::Dials(line)))
     });
-    let mut crowd = Crowd {
+    let mut crowd = LoginStorm {
         events: dials.chain([Reverse((began, Event::Serves))]).collect(),
         bench,
         queue: VecDeque::new(),

@@ -18,15 +18,15 @@ fn tls(host: u8, priority: u32) -> EndpointSettings {
 
 /// A hung connection is detected by a request that times out or, while it is idle, by the watchdog.
 #[test]
-fn a_silent_connection_is_made_anew() {
-    let mut bench = Bench::new(vec![tls(1, 1)]);
-    bench.ask(ask(1, "bob")).expect("taken");
+fn unresponsive_tls_connection_is_reopened() {
+    let mut bench = ClientFixture::new(vec![tls(1, 1)]);
+    bench.submit(login_request(1, "bob")).expect("taken");
     let asked = bench.sent().remove(0);
     let redial = Output::Redial {
         endpoint: asked.endpoint,
         socket: asked.socket,
     };
-    let all = bench.seconds(7);
+    let all = bench.run_for_seconds(7);
     assert!(all.contains(&redial), "{all:?}");
     let again = sent(&all).remove(0);
     bench.reply(&again, Code::ACCESS_ACCEPT, signed);
@@ -34,13 +34,13 @@ fn a_silent_connection_is_made_anew() {
 
     // The server answers three watchdog probes, and then stops responding.
     for _ in 0..3 {
-        let all = bench.seconds(60);
+        let all = bench.run_for_seconds(60);
         assert!(!all.contains(&redial), "{all:?}");
         let pings = sent(&all);
         assert_eq!(pings.iter().map(|ping| ping.octets[0]).collect::<Vec<_>>(), [12]);
         bench.reply(&pings[0], Code::ACCESS_ACCEPT, |_| {});
     }
-    let all = bench.seconds(100);
+    let all = bench.run_for_seconds(100);
     assert_eq!(
         all.iter()
             .filter(|output| matches!(output, Output::Redial { .. }))
@@ -52,16 +52,16 @@ fn a_silent_connection_is_made_anew() {
 }
 
 #[test]
-fn a_broken_connection_is_not_waited_for() {
-    let mut bench = Bench::new(vec![tls(1, 1), tls(2, 2)]);
-    bench.ask(ask(1, "bob")).expect("taken");
+fn broken_tls_connection_fails_over_immediately() {
+    let mut bench = ClientFixture::new(vec![tls(1, 1), tls(2, 2)]);
+    bench.submit(login_request(1, "bob")).expect("taken");
     let first = bench.sent().remove(0);
-    let all = bench.seconds(5);
+    let all = bench.run_for_seconds(5);
     assert_eq!(sent(&all), [], "nothing is sent again on one connection");
     bench
         .client
         .handle_disconnected(bench.now, first.endpoint, first.socket);
-    bench.pass(Duration::from_secs(1));
+    bench.advance_until_output(Duration::from_secs(1));
     assert_eq!(to_host(&bench.sent()[0]), 2);
     assert_eq!(bench.health(), ["dead", "alive"]);
 }
@@ -69,10 +69,10 @@ fn a_broken_connection_is_not_waited_for() {
 /// The server is starting, or a certificate has expired. A hundred pending requests must not reconnect in a
 /// tight loop or exhaust the identifiers.
 #[test]
-fn a_server_that_refuses_connections_is_called_once_a_second() {
-    let mut bench = Bench::new(vec![tls(1, 1)]);
+fn refused_connection_is_retried_once_a_second() {
+    let mut bench = ClientFixture::new(vec![tls(1, 1)]);
     for token in 0..100 {
-        bench.ask(ask(token, "bob")).expect("taken");
+        bench.submit(login_request(token, "bob")).expect("taken");
     }
     let mut calls = 0;
     for _ in 0..500 {
@@ -84,7 +84,7 @@ fn a_server_that_refuses_connections_is_called_once_a_second() {
                 .handle_disconnected(bench.now, first.endpoint, first.socket);
             bench.drain();
         }
-        bench.pass(Duration::from_millis(10));
+        bench.advance_until_output(Duration::from_millis(10));
     }
     assert!((100..=600).contains(&calls), "{calls} in 5 s");
     let open = bench.client.servers()[0].outstanding;

@@ -4,7 +4,7 @@ use holdfast_lns::subscriber_profile::Assignment;
 
 use super::*;
 
-fn mpd(rule: &str) -> Sent<'_> {
+fn mpd(rule: &str) -> RawAttribute<'_> {
     (12341, 7, rule.as_bytes())
 }
 
@@ -25,8 +25,8 @@ fn each_vendor_has_its_own_unit_and_directions() {
 
 #[test]
 fn a_zte_rate_in_bits_needs_its_unit_configured() {
-    let sent: [Sent<'_>; 1] = [(3902, 83, &2_048_000_u32.to_be_bytes())];
-    login("", &sent).is_rejected_for("ZTE-Rate-Ctrl-SCR-Down");
+    let sent: [RawAttribute<'_>; 1] = [(3902, 83, &2_048_000_u32.to_be_bytes())];
+    login("", &sent).assert_rejected_for("ZTE-Rate-Ctrl-SCR-Down");
     let unit = "[[rate_attribute]]\nname = '26.3902.83'\ndirection = 'down'\nunit = 1";
     assert_eq!(login(unit, &sent).rates(), (2_048, 0));
 }
@@ -50,7 +50,7 @@ fn mpd_rates_for_all_traffic_apply_and_other_rules_reject() {
         "up#1=all",
         "all",
     ] {
-        login("", &[down, mpd(rule)]).is_rejected_for("mpd-limit");
+        login("", &[down, mpd(rule)]).assert_rejected_for("mpd-limit");
     }
 }
 
@@ -81,13 +81,13 @@ fn the_value_decides_whether_an_unsupported_attribute_restricts() {
 #[test]
 fn a_volume_of_4_gib_is_not_reported_as_unlimited() {
     let login = login("", &[(14559, 3, &[0; 4]), (14559, 23, &[0, 0, 0, 1])]);
-    login.is_rejected_for("ChilliSpot-Max-Total-Gigawords");
+    login.assert_rejected_for("ChilliSpot-Max-Total-Gigawords");
     assert!(login.reported.is_empty(), "{:?}", login.reported);
 }
 
 #[test]
 fn a_named_pool_wins_over_the_zero_address() {
-    for pool in [(0, 88, &b"p"[..]), pair("ip:addr-pool=p")] {
+    for pool in [(0, 88, &b"p"[..]), cisco_av_pair("ip:addr-pool=p")] {
         let login = login("", &[(0, 8, &[0; 4]), (0, 9, &[255, 255, 255, 0]), pool]);
         assert_eq!(
             login.accepted().ipv4,
@@ -98,7 +98,7 @@ fn a_named_pool_wins_over_the_zero_address() {
 }
 
 #[test]
-fn a_distance_is_the_metric_and_unused_words_are_reported() {
+fn route_distance_becomes_the_metric_and_unused_options_are_reported() {
     for (kind, route, metric, reported) in [
         (22, "203.0.113.8/29 0.0.0.0 distance 240", 240, 0),
         (22, "203.0.113.8/29 tag 7 distance 12", 12, 1),
@@ -114,8 +114,11 @@ fn a_distance_is_the_metric_and_unused_words_are_reported() {
             "{route}"
         );
     }
-    login("", &[pair("ip:route=vrf red 203.0.113.8 255.255.255.248")])
-        .is_rejected_for("Cisco-AVPair ip:route");
+    login(
+        "",
+        &[cisco_av_pair("ip:route=vrf red 203.0.113.8 255.255.255.248")],
+    )
+    .assert_rejected_for("Cisco-AVPair ip:route");
 }
 
 #[test]
@@ -137,5 +140,5 @@ fn the_earliest_expiry_date_applies_and_a_past_one_rejects() {
             "{past}"
         );
     }
-    login("", &[date("tomorrow")]).is_rejected_for("WISPr-Session-Terminate-Time");
+    login("", &[date("tomorrow")]).assert_rejected_for("WISPr-Session-Terminate-Time");
 }

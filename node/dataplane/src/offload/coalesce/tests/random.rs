@@ -6,7 +6,7 @@ use super::*;
 
 proptest! {
     #[test]
-    fn gso_makes_the_packets_that_went_in_flow_by_flow(steps in prop::collection::vec(step(), 0..60)) {
+    fn gso_reproduces_the_input_in_per_flow_order(steps in prop::collection::vec(any_packet_spec(), 0..60)) {
         let went_in = packets(&steps);
         let runs: Vec<_> = written(&went_in).iter().map(segments).collect();
         let came_out = runs.concat();
@@ -20,7 +20,7 @@ proptest! {
     }
 
     #[test]
-    fn whatever_octets_come_are_passed_on(heads in prop::collection::vec(
+    fn arbitrary_bytes_pass_through_unchanged(heads in prop::collection::vec(
         (prop::sample::select(vec![&[0x45u8][..], &[0x60], &[0x46], &[]]), prop::collection::vec(any::<u8>(), 0..90)), 0..12)) {
         let went_in: Vec<Vec<u8>> = heads.into_iter().map(|(head, rest)| [head, &rest].concat()).collect();
         let mut came_out: Vec<_> = written(&went_in).iter().flat_map(segments).collect();

@@ -9,20 +9,20 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 
-use super::{Assessor, Lack, Note, Outage, Purpose, Service};
+use super::{Deficiency, FitnessAssessor, FitnessReport, Outage, Purpose, Service};
 
 /// Without proof of an outage, a record goes to another member after this long. With the default timers, the RADIUS
 /// client would send a new copy at about that time anyway.
-const FIRST_ATTEMPT: Duration = Duration::from_secs(14);
+const FIRST_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(14);
 /// How long this node tries a record itself once another member has succeeded, and the interval between such trials.
-const TRIAL: Duration = Duration::from_secs(3);
+const TRIAL_TIMEOUT: Duration = Duration::from_secs(3);
 const TRIAL_INTERVAL: Duration = Duration::from_secs(10);
 /// Running members report their server groups within this time after this node has started.
-const STARTUP: Duration = Duration::from_secs(10);
+const STARTUP_GRACE: Duration = Duration::from_secs(10);
 
 /// How an accounting record is delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Route {
+pub enum AccountingRoute {
     /// This node sends the record.
     Local,
     /// The given member sends the record.
@@ -36,7 +36,7 @@ pub enum Route {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct State {
+pub(super) struct RoutingState {
     /// The server groups whose records are held.
     pub(super) held: BTreeSet<String>,
     /// The server groups that have had an accounting server on any member since this node started.
@@ -47,17 +47,17 @@ pub(super) struct State {
     failed: NodeId,
 }
 
-fn accounting(group: &str) -> Service {
+fn accounting_service(group: &str) -> Service {
     Service {
         group: group.to_owned(),
         purpose: Purpose::Accounting,
     }
 }
 
-impl Assessor {
+impl FitnessAssessor {
     /// Whether another member has, or may soon report, an accounting server in this group.
-    pub fn others_account(&self, group: &str) -> bool {
-        let is_starting = self.started.is_none_or(|at| self.now < at + STARTUP);
+    pub fn others_have_accounting_for(&self, group: &str) -> bool {
+        let is_starting = self.started.is_none_or(|at| self.now < at + STARTUP_GRACE);
         self.is_accounted_by_any(group, |is_older| is_starting && !is_older)
     }
 
@@ -67,56 +67,58 @@ impl Assessor {
     }
 
     /// Returns the route of a record whose server group is configured on this node.
-    pub fn route(&mut self, group: &str) -> Route {
-        match self.outages.get_mut(&accounting(group)) {
-            None => Route::Local,
+    pub fn route(&mut self, group: &str) -> AccountingRoute {
+        match self.outages.get_mut(&accounting_service(group)) {
+            None => AccountingRoute::Local,
             Some(Outage {
                 next_trial: Some(at), ..
             }) if *at <= self.now => {
                 *at = self.now + TRIAL_INTERVAL;
-                Route::Local
+                AccountingRoute::Local
             }
-            Some(_) => self.helper(group).map_or(Route::Local, Route::Through),
+            Some(_) => self
+                .choose_relay(group)
+                .map_or(AccountingRoute::Local, AccountingRoute::Through),
         }
     }
 
     /// Returns the route of a record whose server group has no accounting server on this node. `is_known`
     /// means that the group exists here, so accounting was switched off on purpose.
-    pub fn route_without_server(&mut self, group: &str, is_known: bool) -> Route {
-        match self.helper(group) {
-            Some(node) => Route::Through(node),
-            None if is_known && self.others_account(group) => Route::Hold,
+    pub fn route_without_server(&mut self, group: &str, is_known: bool) -> AccountingRoute {
+        match self.choose_relay(group) {
+            Some(node) => AccountingRoute::Through(node),
+            None if is_known && self.others_have_accounting_for(group) => AccountingRoute::Hold,
             None if !is_known && self.is_accounted_by_any(group, |_| true) => {
                 self.routes.held.insert(group.to_owned());
-                Route::Hold
+                AccountingRoute::Hold
             }
-            None if is_known && !self.routes.accounted.contains(group) => Route::Unaccounted,
-            None => Route::Discard,
+            None if is_known && !self.routes.accounted.contains(group) => AccountingRoute::Unaccounted,
+            None => AccountingRoute::Discard,
         }
     }
 
     /// Returns the member that should relay a record that has been unanswered for `waited`.
-    pub fn detour(&self, group: &str, waited: Duration) -> Option<NodeId> {
+    pub fn fallback_relay(&self, group: &str, waited: Duration) -> Option<NodeId> {
         let limit = match () {
-            () if self.outages.contains_key(&accounting(group)) => TRIAL,
+            () if self.outages.contains_key(&accounting_service(group)) => TRIAL_TIMEOUT,
             () if !self.is_failing(group) => return None,
-            () if self.routes.relayed.contains_key(group) => TRIAL,
-            () => FIRST_ATTEMPT,
+            () if self.routes.relayed.contains_key(group) => TRIAL_TIMEOUT,
+            () => FIRST_ATTEMPT_TIMEOUT,
         };
-        self.helper(group).filter(|_| waited >= limit)
+        self.choose_relay(group).filter(|_| waited >= limit)
     }
 
     /// Records that another member delivered a record that this node had failed to deliver since `tried`.
     ///
     /// The first success may mean that the server has just returned for all nodes. A local failure between
     /// two relayed successes proves an outage, even if the server ignores Status-Server.
-    pub fn handle_detour_delivered(&mut self, now: Duration, group: &str, tried: Duration) {
+    pub fn handle_fallback_delivered(&mut self, now: Duration, group: &str, tried: Duration) {
         if self.is_failing(group) && *self.routes.relayed.entry(group.to_owned()).or_insert(now) <= tried {
             let outage = Outage {
                 since: now,
                 next_trial: Some(now + TRIAL_INTERVAL),
             };
-            self.outages.entry(accounting(group)).or_insert(outage);
+            self.outages.entry(accounting_service(group)).or_insert(outage);
         }
     }
 
@@ -125,7 +127,7 @@ impl Assessor {
         self.routes.failed = node;
     }
 
-    pub(super) fn follow_routes(&mut self) {
+    pub(super) fn update_routes(&mut self) {
         let mut routes = std::mem::take(&mut self.routes);
         let notes = self.notes.values().map(|(_, note)| note).chain([&self.own]);
         routes
@@ -134,7 +136,7 @@ impl Assessor {
         routes.relayed.retain(|group, _| self.is_failing(group));
         routes.held.retain(|group| {
             !self.view.reach.keys().any(|service| service.group == *group)
-                && self.helper(group).is_none()
+                && self.choose_relay(group).is_none()
                 && self.is_accounted_by_any(group, |_| true)
         });
         self.routes = routes;
@@ -143,7 +145,7 @@ impl Assessor {
     fn is_failing(&self, group: &str) -> bool {
         self.view
             .reach
-            .get(&accounting(group))
+            .get(&accounting_service(group))
             .is_some_and(|reach| reach.is_failing)
     }
 
@@ -162,17 +164,22 @@ impl Assessor {
                 })
     }
 
-    fn helper(&self, group: &str) -> Option<NodeId> {
+    fn choose_relay(&self, group: &str) -> Option<NodeId> {
         let (service, lack) = (
-            accounting(group),
-            Lack::AccountingReplies {
+            accounting_service(group),
+            Deficiency::AccountingReplies {
                 group: group.to_owned(),
             },
         );
-        let is_failing = |note: &Note| note.reach_of(&service).is_some_and(|reach| reach.is_failing);
+        let is_failing = |note: &FitnessReport| {
+            note.reachability_of(&service)
+                .is_some_and(|reach| reach.is_failing)
+        };
         let has_own_server = self.view.reach.contains_key(&service);
         let candidates = self.view.peers.iter().filter_map(|(node, peer)| {
-            let note = self.note_of(*node).filter(|note| note.accounts.contains(group))?;
+            let note = self
+                .report_of(*node)
+                .filter(|note| note.accounts.contains(group))?;
             let is_poor = is_failing(note) || note.lacks.contains(&lack) || peer.is_witness;
             (!is_poor || !has_own_server).then_some((is_poor, *node <= self.routes.failed, *node))
         });

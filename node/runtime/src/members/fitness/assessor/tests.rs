@@ -1,8 +1,8 @@
 //! Tests of the fitness assessment: three nodes with real RADIUS clients and a scripted server, in virtual
 //! time.
 
-use holdfast_aaa::radius::client::{Ask, Client, Output, Settings};
-use holdfast_aaa::radius::request::{Content, NasIdentity};
+use holdfast_aaa::radius::client::{Client, Output, RadiusRequest, Settings};
+use holdfast_aaa::radius::request::{NasIdentity, RequestContent};
 use holdfast_aaa::radius::{Builder, Code, Packet};
 use holdfast_config::Config;
 use holdfast_config::radius_attributes::dictionary::attribute;
@@ -12,14 +12,14 @@ use super::*;
 const GROUP: &str = "default";
 const DEAD_REALM: &str = "dead";
 const TICKS_PER_SECOND: u32 = 4;
-const NOBODY: [usize; 0] = [];
-const BOTH: [Purpose; 2] = [Purpose::Access, Purpose::Accounting];
+const NO_NODES: [usize; 0] = [];
+const BOTH_PURPOSES: [Purpose; 2] = [Purpose::Access, Purpose::Accounting];
 
 #[derive(Default)]
 struct Node {
-    assessor: Assessor,
+    assessor: FitnessAssessor,
     client: Client,
-    view: View,
+    view: AssessmentInputs,
     /// This node's state as the other nodes see it.
     peer: Peer,
     is_down: bool,
@@ -27,7 +27,7 @@ struct Node {
 }
 
 #[derive(Default)]
-struct World {
+struct TestCluster {
     now: Duration,
     nodes: [Node; 3],
     has_status_server: bool,
@@ -40,7 +40,7 @@ fn id(index: usize) -> NodeId {
     NodeId::new(index as u64 + 1)
 }
 
-impl World {
+impl TestCluster {
     fn new(has_status_server: bool) -> Self {
         let mut world = Self::without_radius(&[]);
         world.has_status_server = has_status_server;
@@ -54,7 +54,7 @@ impl World {
             world.nodes[index].peer.is_healthy = true;
             world.set_radius(index, !without.contains(&index));
         }
-        world.pass(2);
+        world.advance(2);
         world
     }
 
@@ -74,11 +74,11 @@ impl World {
             ..NasIdentity::default()
         };
         self.tokens += 1;
-        let ask = Ask {
+        let ask = RadiusRequest {
             token: self.tokens,
             groups: vec![GROUP.into()],
             purpose,
-            content: Content::login_check(&nas, [0; 16]),
+            content: RequestContent::login_check(&nas, [0; 16]),
             patience: Duration::from_secs(20),
             wanted: None,
             lac: None,
@@ -89,7 +89,7 @@ impl World {
             .expect("a server");
     }
 
-    fn pass(&mut self, seconds: u32) {
+    fn advance(&mut self, seconds: u32) {
         for _ in 0..seconds * TICKS_PER_SECOND {
             self.now += Duration::from_secs(1) / TICKS_PER_SECOND;
             (0..3).for_each(|index| self.tick(index));
@@ -106,12 +106,12 @@ impl World {
         if node.is_down || node.peer.is_older {
             return;
         }
-        let view = View {
+        let view = AssessmentInputs {
             peers,
-            reach: node.client.reach(now),
+            reach: node.client.reachability(now),
             ..node.view.clone()
         };
-        let note = node.assessor.handle_view(now, view);
+        let note = node.assessor.assess(now, view);
         node.client
             .check(now, &mut || [127; 16], &node.assessor.wanted_checks());
         node.client.handle_timeout(now, &mut || [127; 16]);
@@ -120,7 +120,7 @@ impl World {
         others.for_each(|other| {
             self.nodes[other]
                 .assessor
-                .handle_note(now, id(index), note.clone())
+                .handle_report(now, id(index), note.clone())
         });
     }
 
@@ -163,15 +163,15 @@ impl World {
             .for_each(|index| self.nodes[*index].cut_off = purposes.to_vec());
     }
 
-    fn miss_filters(&mut self, names: [&str; 3]) {
+    fn set_missing_filters(&mut self, names: [&str; 3]) {
         for (node, names) in self.nodes.iter_mut().zip(names) {
             node.view.missing_filters = names.chars().map(String::from).collect();
         }
-        self.pass(2);
+        self.advance(2);
     }
 
     /// The node under test.
-    fn first(&mut self) -> &mut Assessor {
+    fn first(&mut self) -> &mut FitnessAssessor {
         &mut self.nodes[0].assessor
     }
 
@@ -183,23 +183,23 @@ impl World {
 }
 
 #[test]
-fn one_failed_login_in_a_quiet_cluster_makes_the_node_unfit_until_it_recovers() {
+fn one_unanswered_login_makes_an_idle_node_unfit_until_it_recovers() {
     for has_status_server in [true, false] {
-        let mut world = World::new(has_status_server);
+        let mut world = TestCluster::new(has_status_server);
         world.cut_off(&[1], &[Purpose::Access]);
         world.request(1, Purpose::Access, "a");
-        world.pass(16);
+        world.advance(16);
         for _ in 0..600 {
             assert_eq!(world.unfit(), [1]);
-            world.pass(1);
+            world.advance(1);
         }
         world.cut_off(&[1], &[]);
-        world.pass(5);
+        world.advance(5);
         assert_eq!(world.unfit(), [1], "a few replies are no recovery");
-        world.pass(15);
-        assert_eq!(world.unfit(), NOBODY);
+        world.advance(15);
+        assert_eq!(world.unfit(), NO_NODES);
         let packets = world.packets;
-        world.pass(100);
+        world.advance(100);
         assert_eq!(world.packets, packets, "a healthy cluster sends no checks");
         let servers = world.nodes[1].client.servers();
         assert!(
@@ -211,26 +211,26 @@ fn one_failed_login_in_a_quiet_cluster_makes_the_node_unfit_until_it_recovers() 
 }
 
 #[test]
-fn a_second_node_without_replies_is_found_before_it_gets_a_login() {
-    let mut world = World::new(true);
-    world.cut_off(&[1, 2], &BOTH);
+fn second_node_without_radius_replies_is_detected_before_any_login() {
+    let mut world = TestCluster::new(true);
+    world.cut_off(&[1, 2], &BOTH_PURPOSES);
     world.request(1, Purpose::Access, "a");
-    world.pass(13);
+    world.advance(13);
     assert_eq!(world.unfit(), [1, 2]);
 }
 
 #[test]
-fn outages_for_all_nodes_blame_no_node() {
+fn radius_outage_on_all_nodes_makes_no_node_unfit() {
     for (has_status_server, busy) in [(true, 1), (true, 3), (false, 1), (false, 3)] {
-        let mut world = World::new(has_status_server);
+        let mut world = TestCluster::new(has_status_server);
         for seconds in (1..=15).chain([45, 100]) {
-            for (cut, seconds) in [(&BOTH[..], seconds), (&[], seconds % 4 + 1)] {
+            for (cut, seconds) in [(&BOTH_PURPOSES[..], seconds), (&[], seconds % 4 + 1)] {
                 world.cut_off(&[0, 1, 2], cut);
                 for _ in 0..seconds {
-                    for purpose in BOTH {
+                    for purpose in BOTH_PURPOSES {
                         (0..busy).for_each(|index| world.request(index, purpose, "a"));
                     }
-                    world.pass(1);
+                    world.advance(1);
                 }
             }
         }
@@ -239,110 +239,122 @@ fn outages_for_all_nodes_blame_no_node() {
 }
 
 #[test]
-fn a_dead_realm_on_one_node_blames_no_node() {
+fn unresponsive_realm_on_one_node_makes_no_node_unfit() {
     for has_status_server in [true, false] {
-        let mut world = World::new(has_status_server);
+        let mut world = TestCluster::new(has_status_server);
         for _ in 0..120 {
-            for purpose in BOTH {
+            for purpose in BOTH_PURPOSES {
                 world.request(0, purpose, DEAD_REALM);
                 world.request(1, purpose, "a");
             }
-            world.pass(1);
+            world.advance(1);
         }
         assert!(!world.ever_lacked);
     }
 }
 
 #[test]
-fn without_accounting_replies_the_records_move_and_the_tunnels_stay() {
-    let mut world = World::new(true);
+fn accounting_outage_relays_records_without_moving_tunnels() {
+    let mut world = TestCluster::new(true);
     world.cut_off(&[0], &[Purpose::Accounting]);
     world.request(0, Purpose::Accounting, "a");
-    world.pass(13);
-    assert_eq!(world.unfit(), NOBODY);
-    assert_eq!(world.first().route(GROUP), Route::Through(id(1)));
+    world.advance(13);
+    assert_eq!(world.unfit(), NO_NODES);
+    assert_eq!(world.first().route(GROUP), AccountingRoute::Through(id(1)));
     world.first().handle_relay_failed(id(1));
-    assert_eq!(world.first().route(GROUP), Route::Through(id(2)));
+    assert_eq!(world.first().route(GROUP), AccountingRoute::Through(id(2)));
     world.cut_off(&[0], &[]);
-    world.pass(15);
-    assert_eq!(world.first().route(GROUP), Route::Local);
+    world.advance(15);
+    assert_eq!(world.first().route(GROUP), AccountingRoute::Local);
 }
 
 #[test]
-fn without_status_server_two_detours_prove_an_accounting_outage_and_a_trial_ends_it() {
-    let mut world = World::new(false);
+fn accounting_outage_and_recovery_are_detected_without_status_server() {
+    let mut world = TestCluster::new(false);
     world.cut_off(&[0], &[Purpose::Accounting]);
     for seconds in [15, 3] {
         let tried = world.now;
-        assert_eq!(world.first().route(GROUP), Route::Local);
+        assert_eq!(world.first().route(GROUP), AccountingRoute::Local);
         world.request(0, Purpose::Accounting, "a");
-        world.pass(seconds);
+        world.advance(seconds);
         let now = world.now;
-        assert_eq!(world.first().detour(GROUP, (now - tried) / 2), None);
-        assert_eq!(world.first().detour(GROUP, now - tried), Some(id(1)));
-        world.first().handle_detour_delivered(now, GROUP, tried);
+        assert_eq!(world.first().fallback_relay(GROUP, (now - tried) / 2), None);
+        assert_eq!(world.first().fallback_relay(GROUP, now - tried), Some(id(1)));
+        world.first().handle_fallback_delivered(now, GROUP, tried);
     }
-    world.pass(10);
-    assert_eq!(world.first().route(GROUP), Route::Local, "one trial");
-    assert_eq!(world.first().route(GROUP), Route::Through(id(1)));
+    world.advance(10);
+    assert_eq!(world.first().route(GROUP), AccountingRoute::Local, "one trial");
+    assert_eq!(world.first().route(GROUP), AccountingRoute::Through(id(1)));
     world.cut_off(&[0], &[]);
     world.request(0, Purpose::Accounting, "a");
-    world.pass(1);
+    world.advance(1);
     assert!(world.first().own.lacks.is_empty());
 }
 
 #[test]
 fn a_record_is_discarded_only_if_no_member_has_its_group() {
     assert_eq!(
-        Assessor::default().route_without_server(GROUP, false),
-        Route::Hold
+        FitnessAssessor::default().route_without_server(GROUP, false),
+        AccountingRoute::Hold
     );
-    let mut world = World::without_radius(&[0, 1]);
+    let mut world = TestCluster::without_radius(&[0, 1]);
     assert_eq!(world.unfit(), [0, 1]);
     assert_eq!(
         world.first().route_without_server(GROUP, false),
-        Route::Through(id(2))
+        AccountingRoute::Through(id(2))
     );
-    assert_eq!(world.first().route_without_server("other", false), Route::Discard);
+    assert_eq!(
+        world.first().route_without_server("other", false),
+        AccountingRoute::Discard
+    );
     world.nodes[2].is_down = true;
-    world.pass(600);
-    assert_eq!(world.first().route_without_server(GROUP, false), Route::Hold);
-    world.pass(5);
-    assert_eq!(world.unfit(), NOBODY, "the other node has no server either");
+    world.advance(600);
+    assert_eq!(
+        world.first().route_without_server(GROUP, false),
+        AccountingRoute::Hold
+    );
+    world.advance(5);
+    assert_eq!(world.unfit(), NO_NODES, "the other node has no server either");
     world.nodes[2].is_down = false;
     world.set_radius(2, false);
-    world.pass(1);
-    assert_eq!(world.first().route_without_server(GROUP, false), Route::Discard);
+    world.advance(1);
+    assert_eq!(
+        world.first().route_without_server(GROUP, false),
+        AccountingRoute::Discard
+    );
     assert!(world.first().own.lacks.is_empty());
 }
 
 #[test]
 fn a_group_that_never_had_accounting_loses_no_records() {
-    let mut world = World::new(true);
+    let mut world = TestCluster::new(true);
     assert_eq!(
         world.first().route_without_server("logins", true),
-        Route::Unaccounted
+        AccountingRoute::Unaccounted
     );
     (0..3).for_each(|index| world.set_radius(index, false));
-    world.pass(1);
-    assert_eq!(world.first().route_without_server(GROUP, true), Route::Discard);
+    world.advance(1);
+    assert_eq!(
+        world.first().route_without_server(GROUP, true),
+        AccountingRoute::Discard
+    );
 }
 
 #[test]
 fn a_rolling_change_to_radius_and_back_moves_nothing() {
-    let mut world = World::without_radius(&[0, 1, 2]);
+    let mut world = TestCluster::without_radius(&[0, 1, 2]);
     for has_radius in [true, false] {
         for index in 0..3 {
             world.nodes[index].view.has_local_users = true;
             world.set_radius(index, has_radius);
-            world.pass(30);
+            world.advance(30);
         }
     }
     assert!(!world.ever_lacked);
 }
 
 #[test]
-fn a_node_without_a_filter_yields_only_to_a_member_that_lacks_less() {
+fn missing_filter_makes_a_node_unfit_only_if_a_member_misses_fewer() {
     for (missing, unfit) in [
         (["a", "", ""], &[0][..]),
         (["a", "b", ""], &[0, 1]),
@@ -350,8 +362,8 @@ fn a_node_without_a_filter_yields_only_to_a_member_that_lacks_less() {
         (["a", "b", "c"], &[]),
         (["ab", "a", "a"], &[0]),
     ] {
-        let mut world = World::new(true);
-        world.miss_filters(missing);
+        let mut world = TestCluster::new(true);
+        world.set_missing_filters(missing);
         assert_eq!(world.unfit(), unfit, "{missing:?}");
         assert_eq!(world.first().is_last_resort(), unfit.contains(&0));
     }
@@ -359,32 +371,32 @@ fn a_node_without_a_filter_yields_only_to_a_member_that_lacks_less() {
 
 #[test]
 fn a_node_without_a_filter_serves_while_no_other_is_healthy() {
-    let mut world = World::new(true);
-    world.miss_filters(["a", "", ""]);
+    let mut world = TestCluster::new(true);
+    world.set_missing_filters(["a", "", ""]);
     world.nodes[1..]
         .iter_mut()
         .for_each(|node| node.peer.is_healthy = false);
-    world.pass(1);
-    assert_eq!(world.unfit(), NOBODY);
+    world.advance(1);
+    assert_eq!(world.unfit(), NO_NODES);
     assert!(!world.first().is_last_resort() && world.first().is_held_down());
 }
 
 #[test]
-fn a_redial_does_not_end_the_lack_of_a_filter_but_a_reload_does() {
-    let mut world = World::new(true);
-    world.miss_filters(["a", "", ""]);
-    world.miss_filters([""; 3]);
+fn missing_filter_is_cleared_by_a_reload_but_not_by_a_redial() {
+    let mut world = TestCluster::new(true);
+    world.set_missing_filters(["a", "", ""]);
+    world.set_missing_filters([""; 3]);
     assert_eq!(world.unfit(), [0]);
     world.nodes[0].view.is_reloaded = true;
-    world.pass(1);
-    assert_eq!(world.unfit(), NOBODY);
+    world.advance(1);
+    assert_eq!(world.unfit(), NO_NODES);
 }
 
 #[test]
-fn if_every_member_lacks_something_else_only_the_traffic_moves() {
-    let mut world = World::without_radius(&[1, 2]);
-    world.miss_filters(["a", "", ""]);
-    assert_eq!(world.unfit(), NOBODY);
+fn different_deficiencies_on_all_members_move_traffic_but_no_groups() {
+    let mut world = TestCluster::without_radius(&[1, 2]);
+    world.set_missing_filters(["a", "", ""]);
+    assert_eq!(world.unfit(), NO_NODES);
     assert_eq!(
         world.nodes.map(|node| node.assessor.is_last_resort()),
         [true, false, false]
@@ -394,29 +406,36 @@ fn if_every_member_lacks_something_else_only_the_traffic_moves() {
 #[test]
 fn members_of_the_previous_release_take_over_filters_and_records() {
     let mixed = || {
-        let mut world = World::without_radius(&[0]);
+        let mut world = TestCluster::without_radius(&[0]);
         world.nodes[1..]
             .iter_mut()
             .for_each(|node| node.peer.is_older = true);
-        world.pass(2);
-        assert_eq!(world.unfit(), NOBODY);
+        world.advance(2);
+        assert_eq!(world.unfit(), NO_NODES);
         world
     };
     let mut world = mixed();
-    world.miss_filters(["a", "", ""]);
-    assert_eq!(world.unfit(), NOBODY, "equal digests mean that they lack it too");
+    world.set_missing_filters(["a", "", ""]);
+    assert_eq!(
+        world.unfit(),
+        NO_NODES,
+        "equal digests mean that they lack it too"
+    );
     world.nodes[1].peer.may_have_other_filters = true;
-    world.pass(2);
+    world.advance(2);
     assert_eq!(world.unfit(), [0]);
     let mut world = mixed();
-    assert_eq!(world.first().route_without_server(GROUP, false), Route::Hold);
-    world.pass(2);
+    assert_eq!(
+        world.first().route_without_server(GROUP, false),
+        AccountingRoute::Hold
+    );
+    world.advance(2);
     assert_eq!(world.unfit(), [0]);
 }
 
 #[test]
-fn a_note_of_a_later_release_is_understood() {
+fn report_with_unknown_fields_is_decoded() {
     let text = r#"{"lacks":[{"kind":"future","x":1}],"is_unfit":true,"future":2}"#;
-    let note: Note = serde_json::from_str(text).expect("a note");
-    assert!(note.is_unfit && note.lacks.contains(&Lack::Unknown));
+    let note: FitnessReport = serde_json::from_str(text).expect("a note");
+    assert!(note.is_unfit && note.lacks.contains(&Deficiency::Unknown));
 }

@@ -1,5 +1,5 @@
-//! Applies a long series of updates on a second thread. Filling the fast path's maps takes about as long as deriving the
-//! updates, so a large table loads in half the time.
+//! Applies a long series of updates on a second thread. Filling the fast path's maps takes about as long as
+//! deriving the updates, so a large table loads in half the time.
 
 use std::cell::RefCell;
 use std::sync::mpsc::{SyncSender, sync_channel};
@@ -12,13 +12,13 @@ const WAITING_MAX: usize = 64;
 
 /// Passes updates in batches to a worker thread.
 #[derive(Debug)]
-pub(super) struct Loader<T> {
+pub(super) struct BulkLoader<T> {
     batch: RefCell<Vec<T>>,
     batches: SyncSender<Vec<T>>,
     thread: JoinHandle<()>,
 }
 
-impl<T: Send + 'static> Loader<T> {
+impl<T: Send + 'static> BulkLoader<T> {
     pub(super) fn start(apply: impl FnMut(T) + Send + 'static) -> std::io::Result<Self> {
         let (batches, waiting) = sync_channel(WAITING_MAX);
         let run = move || waiting.into_iter().flatten().for_each(apply);
@@ -59,7 +59,7 @@ mod tests {
     #[test]
     fn all_updates_are_applied_in_order_by_the_end() {
         let (sender, applied) = std::sync::mpsc::channel();
-        let loader = Loader::start(move |update| _ = sender.send(update)).expect("a thread");
+        let loader = BulkLoader::start(move |update| _ = sender.send(update)).expect("a thread");
         let updates = 0..2 * WAITING_MAX * BATCH + 7;
         updates.clone().for_each(|update| loader.push(update));
         loader.finish();

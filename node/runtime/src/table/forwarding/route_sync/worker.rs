@@ -9,7 +9,7 @@ use std::time::Duration;
 use crossbeam_channel::{Receiver, RecvTimeoutError};
 use holdfast_cluster::records::SessionRow;
 use holdfast_io::KernelRoutes;
-use holdfast_io::anycast::{Networks, Outside, Presence, Slices};
+use holdfast_io::anycast::{AnycastService, Networks, Slices, SubscriberRoutes};
 use holdfast_lns::rows;
 use holdfast_ppp::Ncp;
 use holdfast_protocol::{Group, SessionIds};
@@ -23,15 +23,15 @@ use crate::table::indexes::directory::Directory;
 const LOG_TARGET: &str = "holdfast::table::reach::routes";
 
 /// How often the thread checks whether a link has been restored.
-const POLL: Duration = Duration::from_millis(50);
+const LINK_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// With more routes than this, the routers need tenths of a second to follow a failover.
-const ADVISED_MAX: usize = 16_384;
+const RECOMMENDED_ROUTES_MAX: usize = 16_384;
 
 /// Runs until the sender is dropped.
 pub(super) fn run(
     changes: &Receiver<Changes>,
     mut kernel: Option<KernelRoutes>,
-    presence: Option<&Presence>,
+    presence: Option<&AnycastService>,
     directory: &Directory,
 ) {
     let (mut routes, mut has_warned) = (Routes::default(), false);
@@ -42,7 +42,7 @@ pub(super) fn run(
         let changed = routes.outside.take_changed();
         let networks = presence.and_then(|_| routes.announcement(&changed));
         let outside = &routes.outside;
-        directory.set_outside(outside.networks());
+        directory.set_networks_outside_pools(outside.networks());
         // Update the kernel first, so that the traffic that an announcement attracts finds its route.
         if let Some(kernel) = &mut kernel {
             kernel.update(changed, |net| {
@@ -51,22 +51,22 @@ pub(super) fn run(
         }
         if let Some((presence, networks)) = presence.zip(networks) {
             presence.set_networks(networks);
-            if outside.networks() > ADVISED_MAX && !std::mem::replace(&mut has_warned, true) {
+            if outside.networks() > RECOMMENDED_ROUTES_MAX && !std::mem::replace(&mut has_warned, true) {
                 tracing::warn!(
                     target: LOG_TARGET,
-                    "more than {ADVISED_MAX} fixed networks are announced one by one, which slows down a failover \
+                    "more than {RECOMMENDED_ROUTES_MAX} fixed networks are announced one by one, which slows down a failover \
                      in the routers; list their blocks in [login] fixed_blocks"
                 );
             }
         }
-        next = changes.recv_timeout(POLL);
+        next = changes.recv_timeout(LINK_POLL_INTERVAL);
     }
 }
 
 #[derive(Debug, Default)]
 struct Routes {
     rows: BTreeMap<SessionIds, Arc<SessionRow>>,
-    outside: Outside,
+    outside: SubscriberRoutes,
     slices: Slices,
     ipsec: Vec<IpNet>,
     owned: BTreeSet<Group>,
@@ -83,10 +83,10 @@ impl Routes {
         }
         for (ids, row) in changes.rows {
             if let Some(before) = self.rows.remove(&ids) {
-                self.count(ids, &before, false);
+                self.update_networks(ids, &before, false);
             }
             if let Some(row) = row.filter(|row| row.ppp.is_some()) {
-                self.count(ids, &row, true);
+                self.update_networks(ids, &row, true);
                 self.rows.insert(ids, row);
             }
         }
@@ -100,23 +100,24 @@ impl Routes {
         self.slices = Slices::new(pools.all.into_iter().chain(former).collect(), pools.units);
         (self.ipsec, self.are_slices_changed) = (pools.ipsec, true);
         let rows = std::mem::take(&mut self.rows);
-        rows.iter().for_each(|(ids, row)| self.count(*ids, row, true));
+        rows.iter()
+            .for_each(|(ids, row)| self.update_networks(*ids, row, true));
         self.rows = rows;
     }
 
     /// Adds or removes the networks of a row.
-    fn count(&mut self, ids: SessionIds, row: &SessionRow, is_gained: bool) {
+    fn update_networks(&mut self, ids: SessionIds, row: &SessionRow, is_gained: bool) {
         let address = address(row).map(|address| IpNet::from(IpAddr::V4(address)));
         for net in address
             .into_iter()
-            .chain(super::held(row).into_iter().map(|route| route.net))
+            .chain(super::retained_prefixes(row).into_iter().map(|route| route.net))
         {
             self.outside.set(net, None, is_gained);
             self.are_slices_changed |= self.slices.set(net, ids.0.group(), is_gained);
         }
         let opened = Reverse(row.ppp.as_ref().map_or(0, |ppp| ppp.opened_table_ms()));
         let address = address
-            .filter(|_| rows::has_open(row, Ncp::Ipcp))
+            .filter(|_| rows::is_ncp_open(row, Ncp::Ipcp))
             .map(|net| (net, 0));
         let routes = super::routes(row)
             .into_iter()

@@ -4,7 +4,7 @@ use super::*;
 
 const ME: NodeId = NodeId::new(1);
 const OTHER: NodeId = NodeId::new(2);
-const PATIENCE: Duration = Duration::from_secs(1);
+const LEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A session in this group.
 fn ids(group: u16) -> SessionIds {
@@ -13,8 +13,8 @@ fn ids(group: u16) -> SessionIds {
         .expect("not zero")
 }
 
-fn at(index: u64) -> Applied {
-    Applied {
+fn at(index: u64) -> AppliedEntry {
+    AppliedEntry {
         index,
         at: Duration::from_secs(index),
     }
@@ -28,8 +28,8 @@ fn vlan(id: u16) -> Attachment {
 }
 
 /// This node owns the groups 1 and 3, and the other node group 2.
-fn holders() -> Holders {
-    let mut holders = Holders::new(ME);
+fn holders() -> TrunkOwnership {
+    let mut holders = TrunkOwnership::new(ME);
     for (group, owner) in [(1, ME), (2, OTHER), (3, ME)] {
         holders.set_owner(at(1), Group::new(group), owner);
         holders.set_anchored(Group::new(group), true);
@@ -39,12 +39,12 @@ fn holders() -> Holders {
 
 /// Returns the sessions that attach at the time of entry `index`, if the other node has applied entry
 /// `applied`.
-fn attached(holders: &mut Holders, index: u64, applied: u64) -> Vec<SessionIds> {
-    holders.take_attached(at(index).at, PATIENCE, |_, wanted| applied >= wanted)
+fn attached(holders: &mut TrunkOwnership, index: u64, applied: u64) -> Vec<SessionIds> {
+    holders.take_attached(at(index).at, LEASE_TIMEOUT, |_, wanted| applied >= wanted)
 }
 
 /// Returns a state in which group 2 moved to this node in entry 5.
-fn taken_over() -> Holders {
+fn taken_over() -> TrunkOwnership {
     let mut holders = holders();
     holders.put(at(2), ids(2), vlan(7), 1);
     holders.set_owner(at(5), Group::new(2), ME);
@@ -53,7 +53,7 @@ fn taken_over() -> Holders {
 }
 
 #[test]
-fn a_new_owner_waits_until_the_former_one_has_left() {
+fn new_owner_attaches_only_after_the_former_owner_has_detached() {
     assert_eq!(attached(&mut taken_over(), 5, 5), [ids(2)]);
     assert_eq!(attached(&mut taken_over(), 6, 4), [ids(2)]);
     let mut holders = taken_over();
@@ -79,7 +79,7 @@ fn a_newer_session_takes_the_vlan() {
 }
 
 #[test]
-fn a_session_that_has_ended_elsewhere_is_waited_for_too() {
+fn attach_waits_for_the_owner_of_an_ended_session() {
     let mut holders = holders();
     holders.put(at(2), ids(2), vlan(7), 1);
     holders.remove(at(3), ids(2));
@@ -89,7 +89,7 @@ fn a_session_that_has_ended_elsewhere_is_waited_for_too() {
 }
 
 #[test]
-fn a_whole_port_gives_way_to_its_vlans() {
+fn vlan_pseudowire_takes_precedence_over_a_whole_port() {
     let mut holders = holders();
     holders.put(at(2), ids(1), vlan(0), 2);
     assert_eq!(attached(&mut holders, 2, 0), [ids(1)]);

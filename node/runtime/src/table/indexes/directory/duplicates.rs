@@ -1,13 +1,13 @@
 //! Finds tunnels by the peer's address and tunnel ID, to detect retransmitted SCCRQs and superseded tunnels.
 
-use holdfast_lns::admission::sccrq_duplicates::{Known, PeerKey, Repeat};
+use holdfast_lns::admission::sccrq_duplicates::{PeerKey, PeerKeyHolder, RepeatedSccrq};
 use holdfast_protocol::TunnelId;
 
 use super::Directory;
 
 impl Directory {
     /// Classifies an SCCRQ whose peer key a tunnel already holds. Returns `None` if the key is free.
-    pub fn repeated(&self, key: &PeerKey, sccrq_hash: u64) -> Option<Repeat> {
+    pub fn repeated(&self, key: &PeerKey, sccrq_hash: u64) -> Option<RepeatedSccrq> {
         self.peers.get_mut(key).map(|mut known| known.judge(sccrq_hash))
     }
 
@@ -20,7 +20,7 @@ impl Directory {
 
     /// Claims a peer key for a tunnel that is about to be proposed. Returns `false` if a half-open tunnel
     /// holds the key.
-    pub fn claim(&self, key: PeerKey, new: Known) -> bool {
+    pub fn claim(&self, key: PeerKey, new: PeerKeyHolder) -> bool {
         let mut claimed = true;
         self.peers
             .entry(key)
@@ -36,12 +36,12 @@ impl Directory {
             return;
         }
         self.ids.give_back(tunnel);
-        self.unload(tunnel);
-        self.disclaim(key, tunnel);
+        self.release_shard_slot(tunnel);
+        self.release_peer_key(key, tunnel);
     }
 
     /// Releases a peer key if this tunnel holds it.
-    pub(super) fn disclaim(&self, key: &PeerKey, tunnel: TunnelId) {
+    pub(super) fn release_peer_key(&self, key: &PeerKey, tunnel: TunnelId) {
         let gone = self.peers.remove_if(key, |_, known| known.tunnel == tunnel);
         // If a half-open tunnel fails, the key returns to the established tunnel that held it before.
         if let Some(earlier) = gone.and_then(|(_, known)| known.withdrawn()) {

@@ -9,7 +9,7 @@ use holdfast_protocol::TunnelId;
 
 use super::{Directory, TunnelFacts};
 
-pub(super) type Dialled = BTreeMap<(Arc<str>, SocketAddr), BTreeMap<TunnelId, usize>>;
+pub(super) type OutboundTunnels = BTreeMap<(Arc<str>, SocketAddr), BTreeMap<TunnelId, usize>>;
 
 impl Directory {
     /// Finds a half-open or established outbound tunnel to this endpoint with fewer than `most` calls.
@@ -20,7 +20,7 @@ impl Directory {
         is_ours: impl Fn(TunnelId) -> bool,
         most: usize,
     ) -> Option<TunnelId> {
-        let known = self.lock_dialled();
+        let known = self.lock_outbound();
         let tunnels = known.get(&(name.into(), endpoint))?;
         let mut free = tunnels
             .iter()
@@ -31,7 +31,7 @@ impl Directory {
     /// Returns the half-open and established outbound tunnels of a `[[forward]]` or `[[site]]`, with their
     /// endpoints.
     pub fn dialled_for(&self, name: &str) -> Vec<(TunnelId, SocketAddr)> {
-        let known = self.lock_dialled();
+        let known = self.lock_outbound();
         let first = (Arc::from(name), SocketAddr::from(([0, 0, 0, 0], 0)));
         let of_name = known
             .range(first..)
@@ -42,7 +42,7 @@ impl Directory {
 
     /// The tunnel that we are opening to this address, with our tie breaker.
     pub fn being_opened(&self, to: IpAddr) -> Option<(TunnelId, u64)> {
-        let known = self.lock_dialled();
+        let known = self.lock_outbound();
         let there = known.iter().filter(|((_, endpoint), _)| endpoint.ip() == to);
         let mut tunnels = there.flat_map(|(_, tunnels)| tunnels.keys());
         tunnels.find_map(|tunnel| {
@@ -52,13 +52,13 @@ impl Directory {
         })
     }
 
-    fn lock_dialled(&self) -> MutexGuard<'_, Dialled> {
+    fn lock_outbound(&self) -> MutexGuard<'_, OutboundTunnels> {
         self.dialled.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn note_dialled(&self, tunnel: TunnelId, facts: &TunnelFacts, is_up: bool) {
+    pub(super) fn update_outbound_tunnel(&self, tunnel: TunnelId, facts: &TunnelFacts, is_up: bool) {
         let key = (facts.profile.clone(), facts.dialled_address());
-        let mut known = self.lock_dialled();
+        let mut known = self.lock_outbound();
         if is_up {
             known.entry(key).or_default().entry(tunnel).or_default();
         } else if let Some(tunnels) = known.get_mut(&key) {
@@ -70,9 +70,9 @@ impl Directory {
     }
 
     /// Increments or decrements the call count of an outbound tunnel.
-    pub(super) fn count_brought(&self, tunnel: TunnelId, more: bool) {
+    pub(super) fn update_outbound_call_count(&self, tunnel: TunnelId, more: bool) {
         let Some(facts) = self.tunnel(tunnel) else { return };
-        let mut known = self.lock_dialled();
+        let mut known = self.lock_outbound();
         let tunnels = known.get_mut(&(facts.profile.clone(), facts.dialled_address()));
         if let Some(calls) = tunnels.and_then(|tunnels| tunnels.get_mut(&tunnel)) {
             *calls = if more { *calls + 1 } else { calls.saturating_sub(1) };

@@ -65,7 +65,7 @@ impl Directory {
         self.load_of_shard.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn unload(&self, tunnel: TunnelId) {
+    pub(super) fn release_shard_slot(&self, tunnel: TunnelId) {
         let mut load = self.loads();
         let shard = tunnel.shard(load.len());
         load[shard] = load[shard].saturating_sub(1);

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use holdfast_aaa::coa::session_match;
 use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{SessionRow, TunnelRow, TunnelState};
-use holdfast_lns::admission::sccrq_duplicates::{Known, PeerKey};
+use holdfast_lns::admission::sccrq_duplicates::{PeerKey, PeerKeyHolder};
 use holdfast_lns::ride_through::responder;
 use holdfast_lns::rows;
 use holdfast_lns::rows::session_kind::{Leg, SessionKind};
@@ -15,7 +15,7 @@ use holdfast_lns::rows::{ipsec, v3};
 use holdfast_lns::tunnel::{dialled_endpoint, tie_breaker};
 use holdfast_protocol::{SessionIds, TunnelId};
 
-use super::{Departed, Directory, SessionFacts, TunnelFacts, online_user};
+use super::{Directory, EndedSessionCounters, SessionFacts, TunnelFacts, online_user};
 
 impl Directory {
     /// Returns whether the entry of an established L2TPv2 tunnel already matches this row. Most changes
@@ -25,34 +25,37 @@ impl Directory {
         let known = self.tunnels.get(&tunnel).zip(rows::peer(row));
         row.state() == TunnelState::Established
             && known.is_some_and(|(facts, peer)| {
-                !facts.is_v3 && facts.is_of((peer, row.peer_tunnel_id), local, row.state())
+                !facts.is_v3 && facts.matches((peer, row.peer_tunnel_id), local, row.state())
             })
     }
 
     /// Updates a tunnel's sequence numbers from its row.
-    pub(in crate::table) fn note_progress(&self, tunnel: TunnelId, row: &TunnelRow) {
+    pub(in crate::table) fn update_sequence_numbers(&self, tunnel: TunnelId, row: &TunnelRow) {
         if let Some(mut facts) = self.tunnels.get_mut(&tunnel) {
             facts.progress = responder::progress(row);
         }
     }
 
-    pub(in crate::table) fn put_onward(&self, session: SessionIds, attempt: u32, call: SessionIds) {
+    pub(in crate::table) fn put_outbound_leg(&self, session: SessionIds, attempt: u32, call: SessionIds) {
         self.onward.insert(session, (attempt, call));
     }
 
     /// Removes the outbound calls that no longer exist, and returns their switched sessions.
-    pub(in crate::table) fn forget_calls(&self, is_there: impl Fn(SessionIds) -> bool) -> Vec<SessionIds> {
+    pub(in crate::table) fn prune_outbound_legs(
+        &self,
+        is_there: impl Fn(SessionIds) -> bool,
+    ) -> Vec<SessionIds> {
         self.passes.retain(&is_there);
         let known = self.onward.iter().map(|entry| (*entry.key(), entry.value().1));
         let gone: Vec<_> = known.filter(|(_, call)| !is_there(*call)).collect();
         gone.into_iter()
-            .filter(|(caller, call)| self.remove_onward(*caller, *call))
+            .filter(|(caller, call)| self.remove_outbound_leg(*caller, *call))
             .map(|(caller, _)| caller)
             .collect()
     }
 
     /// Unlinks `call` from a switched session. Returns whether it was the session's outbound call.
-    pub(in crate::table) fn remove_onward(&self, session: SessionIds, call: SessionIds) -> bool {
+    pub(in crate::table) fn remove_outbound_leg(&self, session: SessionIds, call: SessionIds) -> bool {
         let removed = self.onward.remove_if(&session, |_, known| known.1 == call);
         removed.is_some()
     }
@@ -68,18 +71,18 @@ impl Directory {
         // Most changes concern only sequence numbers and messages, and need no new entry.
         if known
             .as_ref()
-            .is_some_and(|facts| facts.is_of(key, local, row.state()))
+            .is_some_and(|facts| facts.matches(key, local, row.state()))
         {
-            self.note_progress(tunnel, row);
-            self.note_key(key, tunnel, row);
+            self.update_sequence_numbers(tunnel, row);
+            self.update_peer_key(key, tunnel, row);
             return before;
         }
         let profile: Arc<str> = row.profile.as_str().into();
         match before {
             // A closed tunnel from a snapshot or from the disk is not counted.
-            None if row.state() == TunnelState::Closed => self.ids.note_taken(tunnel),
+            None if row.state() == TunnelState::Closed => self.ids.mark_taken(tunnel),
             None => {
-                self.ids.note_taken(tunnel);
+                self.ids.mark_taken(tunnel);
                 // A tunnel that was claimed on this node already has its shard slot.
                 if self.peers.get(&key).is_none_or(|known| known.tunnel != tunnel) {
                     let mut load = self.loads();
@@ -90,7 +93,7 @@ impl Directory {
             }
             Some(TunnelState::Closed) => {}
             Some(_) if row.state() == TunnelState::Closed => {
-                self.unload(tunnel);
+                self.release_shard_slot(tunnel);
                 self.tunnel_count_changed(&profile, initiator, false);
             }
             Some(_) => {}
@@ -118,7 +121,7 @@ impl Directory {
         };
         if initiator == Initiator::Local {
             let is_up = matches!(facts.state, TunnelState::HalfOpen | TunnelState::Established);
-            self.note_dialled(tunnel, &facts, is_up);
+            self.update_outbound_tunnel(tunnel, &facts, is_up);
             facts
                 .shared
                 .set_awaits_answer(facts.state == TunnelState::HalfOpen);
@@ -127,38 +130,38 @@ impl Directory {
             self.lock_ipsec().insert((mode, tunnel));
         }
         self.tunnels.insert(tunnel, facts);
-        self.note_key(key, tunnel, row);
+        self.update_peer_key(key, tunnel, row);
         before
     }
 
-    fn note_key(&self, key: PeerKey, tunnel: TunnelId, row: &TunnelRow) {
+    fn update_peer_key(&self, key: PeerKey, tunnel: TunnelId, row: &TunnelRow) {
         // The key detects repeated SCCRQs, so outbound tunnels do not need it.
         if row.initiator() == Initiator::Local {
             return;
         }
         match row.state() {
             TunnelState::HalfOpen | TunnelState::Established => {
-                let new = Known::of_row(tunnel, row);
+                let new = PeerKeyHolder::of_row(tunnel, row);
                 self.peers.entry(key).or_insert(new).note(new);
             }
-            TunnelState::Closing | TunnelState::Closed => self.disclaim(&key, tunnel),
+            TunnelState::Closing | TunnelState::Closed => self.release_peer_key(&key, tunnel),
         }
     }
 
     /// Removes a tunnel's tombstone. Its ID may be reused from the table time `free_from_ms`.
     pub(in crate::table) fn remove_tunnel(&self, tunnel: TunnelId, free_from_ms: u64) {
         self.undecodable.set((tunnel, None), None);
-        self.ids.note_resting(tunnel, free_from_ms);
+        self.ids.start_hold_down(tunnel, free_from_ms);
         if let Some((_, facts)) = self.tunnels.remove(&tunnel) {
             if facts.initiator == Initiator::Local {
-                self.note_dialled(tunnel, &facts, false);
+                self.update_outbound_tunnel(tunnel, &facts, false);
             }
-            self.disclaim(&(facts.peer, facts.peer_tunnel), tunnel);
+            self.release_peer_key(&(facts.peer, facts.peer_tunnel), tunnel);
             if let Some(mode) = facts.ipsec {
                 self.lock_ipsec().remove(&(mode, tunnel));
             }
             if facts.state != TunnelState::Closed {
-                self.unload(tunnel);
+                self.release_shard_slot(tunnel);
                 self.tunnel_count_changed(&facts.profile, facts.initiator, false);
             }
         }
@@ -197,11 +200,13 @@ impl Directory {
             self.reserved
                 .remove_if(&session, |_, reserved| *reserved == address);
         }
-        let (names, row) = (session_match::names(&facts.row), facts.row.clone());
+        let (names, row) = (session_match::identifier_hashes(&facts.row), facts.row.clone());
         let before = self.sessions.insert(session, Box::new(facts));
         self.census
             .replace(session.0, before.as_ref().map(|before| &*before.row), Some(&row));
-        let names_before = before.as_ref().map(|before| session_match::names(&before.row));
+        let names_before = before
+            .as_ref()
+            .map(|before| session_match::identifier_hashes(&before.row));
         self.names
             .replace(session, &names_before.unwrap_or_default(), &names);
         let user_before = before.as_ref().map(|before| before.user());
@@ -222,7 +227,7 @@ impl Directory {
 
     fn session_count_changed(&self, tunnel: TunnelId, row: &SessionRow, more: bool) {
         match SessionKind::of(row) {
-            SessionKind::Switched(Leg::Outbound(_)) => self.count_brought(tunnel, more),
+            SessionKind::Switched(Leg::Outbound(_)) => self.update_outbound_call_count(tunnel, more),
             SessionKind::Terminated
             | SessionKind::Switched(Leg::Inbound(_))
             | SessionKind::Site(_)
@@ -252,7 +257,7 @@ impl Directory {
         self.session_count_changed(session.0, &before.row, false);
         self.census.replace(session.0, Some(&before.row), None);
         self.names
-            .replace(session, &session_match::names(&before.row), &[]);
+            .replace(session, &session_match::identifier_hashes(&before.row), &[]);
         self.users.replace(session, before.user(), &[]);
         self.forget_address(session, before.address);
         Some(*before)
@@ -260,12 +265,12 @@ impl Directory {
 
     /// Keeps the local traffic counters of a session that the log entry `index` removed, until
     /// [`Self::forget_departed`].
-    pub(in crate::table) fn depart(&self, facts: &SessionFacts, index: u64) {
+    pub(in crate::table) fn retain_ended_counters(&self, facts: &SessionFacts, index: u64) {
         let totals = facts.shared.totals();
         if totals.received_packets > 0 || totals.sent_packets > 0 {
             let shared = facts.shared.clone();
             let name = facts.row.acct_session_id.clone();
-            self.departed.insert(name, Departed { shared, index });
+            self.departed.insert(name, EndedSessionCounters { shared, index });
         }
     }
 

@@ -1,7 +1,7 @@
 //! Walks over all sessions: for searches, and periodically for their counters.
 //!
-//! A session's counters are behind a chain of pointers, and none of it is in the CPU's cache. The walk follows the chains
-//! of a batch side by side, so that their cache misses overlap.
+//! A session's counters are behind a chain of pointers, and none of it is in the CPU's cache. The walk
+//! follows the chains of a batch side by side, so that their cache misses overlap.
 
 use std::hint::black_box;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ const BATCH: usize = 64;
 
 /// A session whose [totals](SessionShared::totals) have been prefetched.
 #[derive(Debug)]
-pub struct Visited {
+pub struct PrefetchedSession {
     pub ids: SessionIds,
     pub row: Arc<SessionRow>,
     pub shared: Arc<SessionShared>,
@@ -26,7 +26,7 @@ pub struct Visited {
 
 impl Directory {
     /// Visits the sessions that exist now, except those that end before their turn. No lock is held during `visit`.
-    pub fn walk(&self, mut visit: impl FnMut(&[Visited])) {
+    pub fn walk(&self, mut visit: impl FnMut(&[PrefetchedSession])) {
         for ids in self.all_sessions().chunks(BATCH) {
             let batch = self.copy(ids);
             SessionShared::fetch_for_totals(batch.iter().map(|session| &*session.shared));
@@ -56,7 +56,7 @@ impl Directory {
     }
 
     /// The accounting IDs and the counters of the ended sessions that have not been forgotten yet.
-    pub fn departed(&self) -> Vec<(String, Arc<SessionShared>)> {
+    pub fn ended_session_counters(&self) -> Vec<(String, Arc<SessionShared>)> {
         let all = self.departed.iter();
         all.map(|gone| (gone.key().clone(), gone.shared.clone()))
             .collect()
@@ -74,7 +74,7 @@ impl Directory {
         batches.flatten()
     }
 
-    fn copy(&self, ids: &[SessionIds]) -> Vec<Visited> {
+    fn copy(&self, ids: &[SessionIds]) -> Vec<PrefetchedSession> {
         let found: Vec<_> = ids.iter().filter_map(|ids| self.sessions.get(ids)).collect();
         // Prefetch first, because cloning an `Arc` waits for all earlier loads.
         for facts in &found {
@@ -82,7 +82,7 @@ impl Directory {
         }
         found
             .iter()
-            .map(|facts| Visited {
+            .map(|facts| PrefetchedSession {
                 ids: *facts.key(),
                 row: facts.row.clone(),
                 shared: facts.shared.clone(),

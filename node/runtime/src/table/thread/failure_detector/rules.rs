@@ -1,4 +1,5 @@
-//! Connects the failure detector to the Raft replica, without I/O. The table thread and the simulation share these steps.
+//! Connects the failure detector to the Raft replica, without I/O. The table thread and the simulation share
+//! these steps.
 
 use std::time::Duration;
 
@@ -7,11 +8,11 @@ use holdfast_cluster::limits::{TIMERS_FROM, WITNESS_LEAD_TICKS};
 use holdfast_cluster::liveness::{self, Liveness, Reassign, View};
 use holdfast_cluster::{NodeId, Replica, Timers, replica};
 
-use super::Own;
+use super::LocalStatus;
 
 /// Upper limit for the failure timeout that paces Raft while members of an older release may be present.
 /// Their timers are fixed, so slower heartbeats would not be enough.
-const PACE_OF_OLDER_MEMBERS: Duration = Duration::from_millis(800);
+const MIXED_VERSION_TIMEOUT_MAX: Duration = Duration::from_millis(800);
 
 /// Counts the ticks for which a witness has been the leader.
 #[derive(Debug, Default)]
@@ -30,7 +31,7 @@ impl WitnessLeadership {
 }
 
 /// Passes the replica's leader, log position and timers to the failure detector.
-pub fn update_view(liveness: &mut Liveness, now: Duration, replica: &Replica, own: Own) {
+pub fn update_view(liveness: &mut Liveness, now: Duration, replica: &Replica, own: LocalStatus) {
     let leadership = replica.leadership();
     let view = View {
         leader: leadership.leader.unwrap_or(NodeId::NONE),
@@ -49,7 +50,7 @@ pub fn adapt_timers(liveness: &mut Liveness, now: Duration, replica: &mut Replic
     let most = if is_stored {
         Timers::TIMEOUT_MAX
     } else {
-        PACE_OF_OLDER_MEMBERS
+        MIXED_VERSION_TIMEOUT_MAX
     };
     replica.set_needed_timeout(liveness.needed_timeout(now).min(most));
     is_stored.then(|| liveness.next_timers(now)).flatten()
@@ -66,7 +67,7 @@ pub fn assign_command(reassign: Reassign, term: u64) -> Assign {
 }
 
 /// Converts the Raft membership for the failure detector.
-pub fn voting(group: &replica::Members) -> liveness::Members {
+pub fn to_liveness_members(group: &replica::Members) -> liveness::Members {
     let set = |ids: &[NodeId]| ids.iter().copied().collect();
     liveness::Members {
         voters: set(&group.voters),

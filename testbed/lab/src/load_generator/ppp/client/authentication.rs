@@ -7,7 +7,7 @@ use md5::{Digest, Md5};
 use rand::RngExt;
 use serde::{Deserialize, Serialize};
 
-use super::{Client, Context, Event, MAX_TRIES, Phase, RESTART};
+use super::{Client, Context, Event, MAX_TRIES, Phase, RESTART_INTERVAL};
 
 const CHALLENGE: u8 = 1;
 const RESPONSE: u8 = 2;
@@ -57,7 +57,7 @@ impl Method {
 impl Authentication {
     /// Returns the method that the server's option requests, or else the option value to suggest in a
     /// Configure-Nak.
-    pub fn judge(self, asked: &[u8]) -> Result<Method, &'static [u8]> {
+    pub fn negotiate_method(self, asked: &[u8]) -> Result<Method, &'static [u8]> {
         let (method, wanted) = match asked {
             PAP_VALUE => (Some(Method::Pap), PAP_VALUE),
             CHAP_VALUE => (Some(Method::ChapMd5), CHAP_VALUE),
@@ -85,7 +85,7 @@ impl Client {
                 self.pap_id = self.pap_id.wrapping_add(1);
                 self.send_pap(ctx);
             }
-            Some(Method::ChapMd5 | Method::MsChapV2) => self.deadline = Some(ctx.now + RESTART),
+            Some(Method::ChapMd5 | Method::MsChapV2) => self.deadline = Some(ctx.now + RESTART_INTERVAL),
         }
     }
 
@@ -101,7 +101,7 @@ impl Client {
             return None;
         }
         self.lcp.tries += 1;
-        self.deadline = Some(ctx.now + RESTART);
+        self.deadline = Some(ctx.now + RESTART_INTERVAL);
         if let Some((id, data)) = &self.chap_response {
             ctx.send(packet::PROTOCOL_CHAP, RESPONSE, *id, data);
         }
@@ -140,7 +140,7 @@ impl Client {
 
     fn send_pap(&mut self, ctx: &mut Context<'_>) {
         self.lcp.tries += 1;
-        self.deadline = Some(ctx.now + RESTART);
+        self.deadline = Some(ctx.now + RESTART_INTERVAL);
         let (user, password) = (ctx.login.user.as_bytes(), ctx.login.password.as_bytes());
         ctx.send(
             packet::PROTOCOL_PAP,
@@ -213,7 +213,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_reference_vector_of_chap() {
+    fn chap_response_matches_the_test_vector() {
         let challenge: Vec<u8> = (0..=0xff).step_by(0x11).map(|octet| octet as u8).collect();
         let expected = [
             0x15, 0xc1, 0x68, 0x2e, 0xb7, 0xac, 0x3d, 0xac, 0xa8, 0x5d, 0x72, 0x78, 0x84, 0xaf, 0x20, 0xa0,
@@ -222,10 +222,19 @@ mod tests {
     }
 
     #[test]
-    fn a_client_with_a_wish_refuses_the_rest() {
-        assert_eq!(Authentication::Any.judge(MS_CHAP_VALUE), Ok(Method::MsChapV2));
-        assert_eq!(Authentication::Any.judge(&[0xc2, 0x27]), Err(CHAP_VALUE));
-        assert_eq!(Authentication::Pap.judge(CHAP_VALUE), Err(PAP_VALUE));
-        assert_eq!(Authentication::Chap.judge(CHAP_VALUE), Ok(Method::ChapMd5));
+    fn client_naks_methods_other_than_the_configured_one() {
+        assert_eq!(
+            Authentication::Any.negotiate_method(MS_CHAP_VALUE),
+            Ok(Method::MsChapV2)
+        );
+        assert_eq!(
+            Authentication::Any.negotiate_method(&[0xc2, 0x27]),
+            Err(CHAP_VALUE)
+        );
+        assert_eq!(Authentication::Pap.negotiate_method(CHAP_VALUE), Err(PAP_VALUE));
+        assert_eq!(
+            Authentication::Chap.negotiate_method(CHAP_VALUE),
+            Ok(Method::ChapMd5)
+        );
     }
 }

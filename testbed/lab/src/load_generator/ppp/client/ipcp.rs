@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 
 use holdfast_ppp_client::packet::{self, Packet, options, push_option};
 
-use super::{Client, Context, Event, MAX_TRIES, Phase, RESTART, fingerprint};
+use super::{Client, Context, Event, MAX_TRIES, Phase, RESTART_INTERVAL, fingerprint};
 
 const ADDRESS: u8 = 3;
 
@@ -20,7 +20,7 @@ impl Client {
     /// Sends, or repeats with the same identifier, our Configure-Request.
     pub(super) fn send_ipcp_request(&mut self, ctx: &mut Context<'_>) {
         self.ipcp.tries += 1;
-        self.deadline = Some(ctx.now + RESTART);
+        self.deadline = Some(ctx.now + RESTART_INTERVAL);
         ctx.send(
             packet::PROTOCOL_IPCP,
             packet::CONFIGURE_REQUEST,

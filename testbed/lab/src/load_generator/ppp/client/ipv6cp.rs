@@ -54,7 +54,7 @@ mod tests {
     use holdfast_ppp_client::packet::{PROTOCOL_IPV6CP, split};
 
     #[test]
-    fn a_client_that_wants_ipv6_takes_the_interface_that_it_is_given() {
+    fn ipv6_client_adopts_the_suggested_interface_identifier() {
         let given = [1, 10, 0, 0, 0, 0, 0, 0, 0, 9];
         for (ipv6, expected) in [(true, 3), (false, 0)] {
             let login = Plan {

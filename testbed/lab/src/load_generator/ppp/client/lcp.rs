@@ -6,7 +6,7 @@ use holdfast_ppp_client::packet::{self, Packet, options, push_option};
 use rand::RngExt;
 
 use super::authentication::Method;
-use super::{Client, Context, Event, Phase, RESTART, fingerprint};
+use super::{Client, Context, Event, Phase, RESTART_INTERVAL, fingerprint};
 
 const MRU: u8 = 1;
 const ACCM: u8 = 2;
@@ -59,7 +59,7 @@ impl Client {
     /// Sends, or repeats with the same identifier, our Configure-Request.
     pub(super) fn send_lcp_request(&mut self, ctx: &mut Context<'_>) {
         self.lcp.tries += 1;
-        self.deadline = Some(ctx.now + RESTART);
+        self.deadline = Some(ctx.now + RESTART_INTERVAL);
         ctx.send(
             packet::PROTOCOL_LCP,
             packet::CONFIGURE_REQUEST,
@@ -99,7 +99,7 @@ impl Client {
             self.phase = Phase::Establish;
             self.send_lcp_request(ctx);
         }
-        match self.judge(ctx, packet.data)? {
+        match self.evaluate_lcp_options(ctx, packet.data)? {
             (packet::CONFIGURE_ACK, method, _) => {
                 self.method = method;
                 self.lcp.theirs_acknowledged = true;
@@ -133,7 +133,7 @@ impl Client {
 
     /// Evaluates the server's options. Returns the reply code, the agreed authentication method, and the
     /// options for a Nak or Reject.
-    fn judge(&self, ctx: &Context<'_>, data: &[u8]) -> Option<(u8, Option<Method>, Vec<u8>)> {
+    fn evaluate_lcp_options(&self, ctx: &Context<'_>, data: &[u8]) -> Option<(u8, Option<Method>, Vec<u8>)> {
         let mut method = None;
         let (mut naks, mut rejects) = (Vec::new(), Vec::new());
         for (kind, value) in options(data)? {
@@ -145,7 +145,7 @@ impl Client {
                         push_option(&mut naks, MAGIC, &magic.wrapping_add(0x5bd1_e995).to_be_bytes());
                     }
                 }
-                (AUTHENTICATION, asked) => match ctx.login.authentication.judge(asked) {
+                (AUTHENTICATION, asked) => match ctx.login.authentication.negotiate_method(asked) {
                     Ok(agreed) => method = Some(agreed),
                     Err(wanted) => push_option(&mut naks, AUTHENTICATION, wanted),
                 },

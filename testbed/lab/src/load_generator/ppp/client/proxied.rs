@@ -7,7 +7,7 @@ use holdfast_protocol::message::Proxy;
 use rand::RngExt;
 
 use super::authentication::{Authentication, Method, chap_response};
-use super::{Client, Context, Phase, RESTART};
+use super::{Client, Context, Phase, RESTART_INTERVAL};
 
 /// Octets of the challenge that the LAC sent.
 const CHALLENGE_LEN: usize = 16;
@@ -27,7 +27,7 @@ impl Client {
         client.lcp.ours_acknowledged = true;
         client.lcp.theirs_acknowledged = true;
         client.phase = Phase::Authenticate;
-        client.deadline = Some(ctx.now + RESTART);
+        client.deadline = Some(ctx.now + RESTART_INTERVAL);
         let proxy = client.proxy(ctx, method);
         (client, proxy)
     }
