@@ -41,7 +41,8 @@ const WIRES: [(&str, [u16; 2], [&str; 2]); 5] = [
 const WORKING: usize = 3;
 
 struct Lab {
-    bed: NamespacePair,
+    /// Keeps the namespaces alive.
+    _namespaces: NamespacePair,
     lan: Namespace,
     nodes: [NodeUnderTest; 2],
     radius: FreeRadius,
@@ -89,7 +90,7 @@ pub fn between_two_nodes(program: &Path) -> Result<()> {
         },
     )?;
     let mut lab = Lab {
-        bed,
+        _namespaces: bed,
         lan,
         nodes: [near, far],
         radius,
