@@ -316,7 +316,7 @@ pub fn run_scenarios(stage: &mut ChaosFixture, chosen: &[Scenario]) -> Result<Ve
         if let Some(error) = &hopeless {
             verdict
                 .broken
-                .push(format!("the lab cannot be restored, all ends here: {error}"));
+                .push(format!("cannot restore the lab, so the run stops: {error}"));
         }
         println!("{verdict}");
         verdicts.push(verdict);

@@ -163,10 +163,10 @@ fn inline_commands_use_existing_subcommands_and_flags() {
                     let has_it = command
                         .get_arguments()
                         .any(|argument| argument.get_long() == Some(flag));
-                    assert!(has_it, "{place} is no flag");
+                    assert!(has_it, "{place} is not a flag");
                 } else if command.has_subcommands() {
                     let found = command.find_subcommand(word).cloned();
-                    command = found.unwrap_or_else(|| panic!("{place} is no command"));
+                    command = found.unwrap_or_else(|| panic!("{place} is not a command"));
                     seen += 1;
                 }
             }
@@ -285,7 +285,11 @@ fn links_and_anchors_resolve() {
             let place = format!("{}: {target}", page.path.display());
             let path = match file {
                 "" => page.path.clone(),
-                file => page.path.parent().expect("a file has a folder").join(file),
+                file => page
+                    .path
+                    .parent()
+                    .expect("a file has a parent directory")
+                    .join(file),
             };
             assert!(workspace().join(&path).exists(), "{place} is not there");
             if !anchor.is_empty() {
@@ -297,7 +301,7 @@ fn links_and_anchors_resolve() {
                     .iter()
                     .find(is_it)
                     .expect("links with anchors lead to pages");
-                assert!(found.anchors().contains(anchor), "{place} is no heading");
+                assert!(found.anchors().contains(anchor), "{place} is not a heading");
             }
             seen += 1;
         }

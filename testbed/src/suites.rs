@@ -221,7 +221,7 @@ pub const ALL: &[Suite] = &[
     },
     Suite {
         name: "l2tpv3",
-        about: "L2TPv3 between two nodes, against QEMU and SoftEther, and with tshark as the judge of digests",
+        about: "L2TPv3 between two nodes, against QEMU and SoftEther, and with tshark to verify the digests",
         load: Load::Waits,
         after: None,
         run: l2tpv3::run,

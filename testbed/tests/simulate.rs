@@ -22,7 +22,7 @@ fn a_simulator_process_dials_reports_and_quits() {
     simulator.dial(3, None).unwrap();
     let mut buffer = [0; 2048];
     let (len, _) = lns.recv_from(&mut buffer).unwrap();
-    assert_eq!(buffer[..2], [0xc8, 0x02], "a control message of {len} octets");
+    assert_eq!(buffer[..2], [0xc8, 0x02], "a control message of {len} bytes");
     let report = simulator.report().unwrap();
     assert_eq!(
         (

@@ -319,7 +319,7 @@ fn refresh(bed: &ChaosLab, view: &Mutex<ClusterView>) -> bool {
 }
 
 fn lock(view: &Mutex<ClusterView>) -> std::sync::MutexGuard<'_, ClusterView> {
-    view.lock().expect("nobody panics with it")
+    view.lock().expect("no thread panics with the lock held")
 }
 
 fn since_mark(report: &Report) -> Result<SinceMark> {

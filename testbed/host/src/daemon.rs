@@ -25,7 +25,7 @@ pub fn build(command: &mut Command) -> io::Result<PathBuf> {
         return Err(io::Error::other("cargo could not build the node"));
     }
     let text = String::from_utf8_lossy(&output.stdout);
-    executable(&text).ok_or_else(|| io::Error::other("cargo names no program"))
+    executable(&text).ok_or_else(|| io::Error::other("cargo reports no binary"))
 }
 
 /// Returns the last `executable` field in cargo's output, which has one JSON object per line.

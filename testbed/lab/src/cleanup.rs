@@ -31,7 +31,7 @@ impl SysctlGuard {
         let before = std::fs::read_to_string(&path)?;
         SETTINGS
             .lock()
-            .expect("nobody panics with it")
+            .expect("no thread panics with the lock held")
             .push((path.clone(), before));
         let changed = Self(path);
         std::fs::write(&changed.0, value)?;
@@ -41,7 +41,7 @@ impl SysctlGuard {
 
 impl Drop for SysctlGuard {
     fn drop(&mut self) {
-        let mut settings = SETTINGS.lock().expect("nobody panics with it");
+        let mut settings = SETTINGS.lock().expect("no thread panics with the lock held");
         for (path, before) in settings.extract_if(.., |(path, _)| *path == self.0) {
             // `drop` cannot report an error.
             let _ = std::fs::write(path, before);
@@ -54,7 +54,7 @@ pub fn temporary_dir(prefix: &str) -> io::Result<TempDir> {
     let folder = tempfile::Builder::new().prefix(prefix).tempdir()?;
     DIRECTORIES
         .lock()
-        .expect("nobody panics with it")
+        .expect("no thread panics with the lock held")
         .push(folder.path().to_owned());
     Ok(folder)
 }
@@ -64,34 +64,49 @@ pub fn persist_dir(folder: TempDir) -> PathBuf {
     let path = folder.keep();
     DIRECTORIES
         .lock()
-        .expect("nobody panics with it")
+        .expect("no thread panics with the lock held")
         .retain(|known| *known != path);
     path
 }
 
 /// Registers a process to be killed on an interrupt.
 pub fn register_process(pid: u32) {
-    PROCESSES.lock().expect("nobody panics with it").push(pid);
+    PROCESSES
+        .lock()
+        .expect("no thread panics with the lock held")
+        .push(pid);
 }
 
 /// Unregisters a process that has been reaped or should outlive the testbed. Its PID may be reused.
 pub fn forget_process(pid: u32) {
     PROCESSES
         .lock()
-        .expect("nobody panics with it")
+        .expect("no thread panics with the lock held")
         .retain(|known| *known != pid);
 }
 
 /// Restores sysctls, kills processes and removes directories before the testbed exits.
 fn clean_up() {
-    for (path, before) in SETTINGS.lock().expect("nobody panics with it").drain(..) {
+    for (path, before) in SETTINGS
+        .lock()
+        .expect("no thread panics with the lock held")
+        .drain(..)
+    {
         // Errors are ignored here and below, because the process is exiting.
         let _ = std::fs::write(path, before);
     }
-    for pid in PROCESSES.lock().expect("nobody panics with it").drain(..) {
+    for pid in PROCESSES
+        .lock()
+        .expect("no thread panics with the lock held")
+        .drain(..)
+    {
         let _ = kill(Pid::from_raw(pid.cast_signed()), Signal::SIGKILL);
     }
-    for folder in DIRECTORIES.lock().expect("nobody panics with it").drain(..) {
+    for folder in DIRECTORIES
+        .lock()
+        .expect("no thread panics with the lock held")
+        .drain(..)
+    {
         // The directories of finished scenarios no longer exist.
         let _ = std::fs::remove_dir_all(folder);
     }

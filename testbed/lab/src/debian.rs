@@ -108,7 +108,7 @@ fn make(root: &Path, disk: &Path, image: &Image) -> Result<()> {
 }
 
 fn write(path: &Path, text: &str) -> Result<()> {
-    let folder = path.parent().expect("a file lies in a folder");
+    let folder = path.parent().expect("a file has a parent directory");
     let written = fs::create_dir_all(folder)
         .and_then(|()| File::create(path)?.write_all(text.as_bytes()))
         .and_then(|()| fs::set_permissions(path, Permissions::from_mode(0o755)));

@@ -28,7 +28,7 @@ pub fn global_address(guest: &Guest, interface: &str) -> Result<Ipv6Addr> {
     let first = text.split_whitespace().next().unwrap_or_default();
     first
         .parse()
-        .map_err(|_| Error::unmet(format!("{text:?} is no IPv6 address")))
+        .map_err(|_| Error::unmet(format!("{text:?} is not an IPv6 address")))
 }
 
 /// Starts the client, which puts an address of a delegated prefix on eth0.

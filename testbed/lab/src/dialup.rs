@@ -183,7 +183,7 @@ impl<'a> Client<'a> {
             .check(&format!("cat /sys/class/net/{}/ifindex", interface.name))?;
         text.trim()
             .parse()
-            .map_err(|_| Error::unmet(format!("{text:?} is no interface index")))
+            .map_err(|_| Error::unmet(format!("{text:?} is not an interface index")))
     }
 
     /// Returns the last lines of the client's logs, for failure reports.

@@ -40,7 +40,7 @@ impl L2tpns {
     ) -> Result<Self> {
         let tree = apt::unpacked("l2tpns", &PACKAGES)?;
         let folder = cleanup::temporary_dir("holdfast-l2tpns-")
-            .map_err(|source| Error::io("a temporary folder", source))?;
+            .map_err(|source| Error::io("a temporary directory", source))?;
         configure(folder.path(), startup_config, ip_pool)
             .map_err(|source| Error::io(folder.path(), source))?;
         let log = folder.path().join("log");
@@ -78,7 +78,7 @@ impl L2tpns {
                 return Err(Error::unmet(format!("l2tpns: {status}\n{printed}")));
             }
             if Instant::now() > deadline {
-                return Err(Error::unmet(format!("l2tpns is still mute:\n{printed}")));
+                return Err(Error::unmet(format!("l2tpns still does not respond:\n{printed}")));
             }
             std::thread::sleep(POLL);
         }

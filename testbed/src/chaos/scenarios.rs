@@ -495,13 +495,14 @@ pub const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "no-quorum-long",
-        about: "the same for 5 minutes, with the default keepalives",
+        about: "a majority is dead for 5 minutes while calls are placed and cleared, with the default \
+             keepalives",
         needs: LabRequirement::Radius,
         play: ride_through::long,
     },
     Scenario {
         name: "no-quorum-disks",
-        about: "the same while all disks stall for 2 minutes",
+        about: "all disks stall for 2 minutes while calls are placed and cleared",
         needs: LabRequirement::Radius,
         play: ride_through::stalled_disks,
     },
@@ -525,13 +526,13 @@ pub const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "counters-truncated",
-        about: "a node restarts with counter files that are cut short",
+        about: "a node restarts with truncated counter files",
         needs: LabRequirement::Radius,
         play: radius::counters::truncated,
     },
     Scenario {
         name: "counters-absent",
-        about: "one node is away, and another dies just before it returns",
+        about: "one node is down, and another dies just before it returns",
         needs: LabRequirement::Radius,
         play: radius::counters::absent,
     },
@@ -543,7 +544,7 @@ pub const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "counters-stalled",
-        about: "the same with a stalled disk",
+        about: "the forwarding node has a stalled disk for longer than the idle timeout, and is killed",
         needs: LabRequirement::Radius,
         play: radius::counters::stalled_disk,
     },

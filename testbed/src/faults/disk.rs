@@ -56,7 +56,8 @@ pub fn full(setting: &FaultParams) -> Result<Outcome, Error> {
         })?;
         ensure_undisturbed(&mut simulator, SESSIONS + 20)?;
         Ok(Outcome::Held(format!(
-            "{SESSIONS} sessions stayed, also over a restart; new calls refused by {refusals}, taken again after space was freed"
+            "{SESSIONS} sessions stayed up, also across a restart; new calls refused by {refusals}, and \
+             accepted again after space was freed"
         )))
     })
 }

@@ -41,6 +41,6 @@ pub fn ensure(holds: bool, violation: impl FnOnce() -> String) -> Result<(), Err
 pub fn ensure_contains(text: &str, wanted: &[&str]) -> Result<(), Error> {
     let missing: Vec<_> = wanted.iter().filter(|part| !text.contains(**part)).collect();
     ensure(missing.is_empty(), || {
-        format!("nothing says {missing:?}; what was said:\n{text}")
+        format!("the output lacks {missing:?}:\n{text}")
     })
 }

@@ -117,7 +117,7 @@ impl NodeFixture {
                 return Ok(status);
             }
             ensure(Instant::now() < deadline, || {
-                format!("not within {} s: {what}", REACTION_TIMEOUT.as_secs())
+                format!("timed out after {} s: {what}", REACTION_TIMEOUT.as_secs())
             })?;
             std::thread::sleep(POLL_INTERVAL);
         }
@@ -136,12 +136,12 @@ impl NodeFixture {
         let Some(status) = daemon.wait_end(REACTION_TIMEOUT) else {
             daemon.kill()?;
             return Err(Error::Violation(
-                "the node started as if nothing were wrong".into(),
+                "the node started although it should have failed".into(),
             ));
         };
         let said = self.printed()?.split_off(before);
         ensure(status.code().is_some_and(|code| code != 0), || {
-            format!("the node ended with {status}; what was said:\n{said}")
+            format!("the node exited with {status}; output:\n{said}")
         })?;
         Ok(said)
     }
@@ -169,10 +169,10 @@ pub fn ensure_undisturbed(simulator: &mut Simulator, open: u32) -> Result<(), Er
         (report.sessions_renegotiated, "sessions renegotiated"),
         (checked.sessions_silent(), "sessions silent"),
         (checked.control_channels_stuck(&report), "control channels stuck"),
-        (report.addresses_duplicated, "addresses given twice"),
+        (report.addresses_duplicated, "addresses assigned twice"),
         (
             u64::from(open).abs_diff(report.sessions_open),
-            "sessions too few or too many",
+            "missing or extra sessions",
         ),
     ];
     let found: Vec<_> = found

@@ -151,8 +151,8 @@ pub fn many_sources(setting: &FaultParams) -> Result<Outcome, Error> {
     ensure_undisturbed(&mut established, SESSIONS + CALLS)?;
     let dropped = dropped(&site)?;
     Ok(Outcome::Held(format!(
-        "{sent} SCCRQs from 100 sources, {dropped} dropped or waiting; {SESSIONS} sessions undisturbed, {CALLS} calls during it, \
-         {CALLS} on a new tunnel behind it"
+        "{sent} SCCRQs from 100 sources, {dropped} dropped or waiting; {SESSIONS} sessions undisturbed, \
+         {CALLS} calls during it, {CALLS} on a new tunnel afterwards"
     )))
 }
 
@@ -165,7 +165,7 @@ pub fn forged_lac(setting: &FaultParams) -> Result<Outcome, Error> {
     };
     let flood = Flood::start(lac.target, [Ipv4Addr::new(127, 0, 0, 2)].into_iter())?;
     // Wait until the first half-open tunnels have been evicted and replaced.
-    site.wait("half-open tunnels that give way", |status| {
+    site.wait("eviction of half-open tunnels", |status| {
         node_api::counter(status, "half_open_gave_way_total") > 0
     })?;
     std::thread::sleep(FLOOD_TIME);
@@ -177,14 +177,14 @@ pub fn forged_lac(setting: &FaultParams) -> Result<Outcome, Error> {
         |report| report.sessions_open == u64::from(CALLS),
     )?;
     ensure(report.retransmitted <= MAX_RETRANSMISSIONS, || {
-        format!("the LAC had to repeat {} messages", report.retransmitted)
+        format!("the LAC had to retransmit {} messages", report.retransmitted)
     })?;
     ensure_undisturbed(&mut calls, CALLS)?;
     let gave_way = site.counter("half_open_gave_way_total")?;
     let sent = flood.stop();
     Ok(Outcome::Held(format!(
-        "{sent} SCCRQs with the address of a LAC, {gave_way} half-open tunnels gave way; it had its tunnel and {CALLS} calls after {:.1} s \
-         and {} repetitions",
+        "{sent} SCCRQs with the address of a LAC, {gave_way} half-open tunnels evicted; the LAC had its \
+         tunnel and {CALLS} calls after {:.1} s and {} retransmissions",
         report.bring_up_ms / 1_000.0,
         report.retransmitted
     )))

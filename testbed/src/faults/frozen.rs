@@ -26,7 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Freezes and resumes both processes twice, then restarts the daemon, then stops the watch process.
 pub fn with_its_parent(setting: &FaultParams) -> Result<Outcome, Error> {
     if !nix::unistd::geteuid().is_root() {
-        return Ok(Outcome::Skipped("a network of its own needs root"));
+        return Ok(Outcome::Skipped("creating a network namespace needs root"));
     }
     // Only this thread and its child processes use the namespace, which disappears with them.
     std::thread::scope(|scope| {
@@ -60,9 +60,11 @@ fn run_in_namespace(setting: &FaultParams) -> Result<Outcome, Error> {
     watch.spawn()?;
     site.node().daemon.start()?;
     wait_until(&watch, "the node announces", announces)?;
-    wait_until(&watch, "the watch hears the server", || {
-        has_logged(&watch, "receiving heartbeats", 1)
-    })?;
+    wait_until(
+        &watch,
+        "the watch process receives the server's heartbeats",
+        || has_logged(&watch, "receiving heartbeats", 1),
+    )?;
     for round in 1..=ROUNDS {
         let processes = processes(&site.node().daemon)?;
         // The parent is stopped first, so that it cannot detect its child hanging.
@@ -71,7 +73,7 @@ fn run_in_namespace(setting: &FaultParams) -> Result<Outcome, Error> {
             Ok(!is_up()? && !announces()?)
         })?;
         signal(&processes, Signal::SIGCONT)?;
-        wait_until(&watch, "a server that goes on announces again", || {
+        wait_until(&watch, "a resumed server announces again", || {
             Ok(is_up()? && announces()? && has_logged(&watch, "heartbeats resumed", round)?)
         })?;
     }
@@ -80,20 +82,22 @@ fn run_in_namespace(setting: &FaultParams) -> Result<Outcome, Error> {
     let gone = site.node().daemon.wait_gone(REACTION_TIMEOUT);
     ensure(gone, || "the parent process outlives its child".into())?;
     site.node().daemon.start()?;
-    wait_until(&watch, "the watch hears the next server", || {
-        Ok(announces()? && has_logged(&watch, "receiving heartbeats", 2)?)
-    })?;
+    wait_until(
+        &watch,
+        "the watch process receives the next server's heartbeats",
+        || Ok(announces()? && has_logged(&watch, "receiving heartbeats", 2)?),
+    )?;
     let status = watch.terminate()?;
     ensure(status.success(), || {
-        format!("the watch ended with {status} on SIGTERM")
+        format!("the watch process exited with {status} on SIGTERM")
     })?;
-    wait_until(&watch, "a node without a watch announces", announces)?;
+    wait_until(&watch, "a node without a watch process announces", announces)?;
     ensure_contains(
         &watch.printed()?,
         &["waiting for heartbeats", "silent for", DEVICE],
     )?;
     Ok(Outcome::Held(format!(
-        "{ROUNDS} times the link was set down and came back; the next server was heard too"
+        "the link went down and came back {ROUNDS} times; the next server's heartbeats arrived too"
     )))
 }
 
@@ -137,7 +141,7 @@ fn wait_until(watch: &Daemon, what: &str, done: impl Fn() -> Result<bool, Error>
     while !done()? {
         ensure(Instant::now() < deadline, || {
             format!(
-                "not within {} s: {what}; the watch said:\n{}",
+                "timed out after {} s: {what}; output of the watch process:\n{}",
                 REACTION_TIMEOUT.as_secs(),
                 watch.tail()
             )

@@ -27,7 +27,7 @@ fn killed_node(setting: &FaultParams) -> Result<(NodeFixture, Simulator, PathBuf
     let segment = last_segment(site.node().data_dir())?;
     let used = used_bytes(&segment)?;
     ensure(used > 2 * FRAMES_OFFSET, || {
-        format!("{} has only {used} octets", segment.display())
+        format!("{} has only {used} bytes", segment.display())
     })?;
     Ok((site, simulator, segment, used))
 }
@@ -84,7 +84,7 @@ fn refuses_until_repaired(
     site.node().daemon.start()?;
     ensure_undisturbed(&mut simulator, SESSIONS)?;
     Ok(Outcome::Held(format!(
-        "{SESSIONS} sessions are there once it is mended; {}",
+        "{SESSIONS} sessions are restored after the repair; {}",
         said.trim().replace('\n', " ")
     )))
 }
@@ -131,8 +131,8 @@ pub fn torn(setting: &FaultParams) -> Result<Outcome, Error> {
     site.restart()?;
     ensure_undisturbed(&mut simulator, SESSIONS)?;
     let cuts = site.printed()?.matches("incomplete, unsynced write").count();
-    ensure(cuts == 1, || format!("cut {cuts} times"))?;
+    ensure(cuts == 1, || format!("truncated {cuts} times"))?;
     Ok(Outcome::Held(format!(
-        "cut at offset {used} and said; {SESSIONS} sessions stayed"
+        "truncation at offset {used} was logged; {SESSIONS} sessions stayed up"
     )))
 }

@@ -91,7 +91,7 @@ pub fn twenty_each(setting: &FaultParams) -> Result<Outcome, Error> {
     }
     let gap = simulator.report()?.longest_gap_ms;
     Ok(Outcome::Held(format!(
-        "{SESSIONS} sessions noticed nothing of {} panics; longest gap {:.1} s",
+        "{SESSIONS} sessions were unaffected by {} panics; longest gap {:.1} s",
         3 * PANICS,
         gap as f64 / 1000.0
     )))
@@ -124,7 +124,7 @@ pub fn panic_loop(setting: &FaultParams) -> Result<Outcome, Error> {
     })?;
     let checked = simulator.check(REACTION_TIMEOUT)?;
     ensure(checked.sessions_silent() == 0, || {
-        format!("{} other sessions are silent", checked.sessions_silent())
+        format!("{} other sessions are unresponsive", checked.sessions_silent())
     })?;
     Ok(Outcome::Held(format!(
         "the session ended by LCP and a CDN, the tunnel by StopCCN, {} other sessions stayed",
@@ -143,6 +143,6 @@ fn inject_until_closed(site: &NodeFixture, target: Fault, loops: u64) -> Result<
         std::thread::sleep(Duration::from_millis(10));
     }
     Err(Error::Violation(format!(
-        "{target:?} panics for ever and is not given up"
+        "{target:?} keeps panicking and is not closed"
     )))
 }

@@ -49,7 +49,7 @@ pub fn wrong_secret(setting: &FaultParams) -> Result<Outcome, Error> {
     ensure(counted == 1, || format!("tunnel_secret_wrong_total is {counted}"))?;
     ensure_undisturbed(&mut good, 20)?;
     Ok(Outcome::Held(format!(
-        "refused, named and counted ({counted}); the LAC with the right one goes on"
+        "refused, logged and counted ({counted}); the LAC with the correct secret is unaffected"
     )))
 }
 
@@ -118,13 +118,15 @@ pub fn garbage(setting: &FaultParams) -> Result<Outcome, Error> {
     ]
     .map(|name| node_api::counter(&status, name));
     ensure(counted.iter().sum::<u64>() > u64::from(GARBAGE) / 2, || {
-        format!("little of it is counted: {counted:?}")
+        format!("too few malformed packets are counted: {counted:?}")
     })?;
     let lines = site.printed()?.lines().count();
     // Logging is rate-limited to a few lines per second and call site.
-    ensure(lines < 2_000, || format!("{lines} lines of log for it"))?;
+    ensure(lines < 2_000, || {
+        format!("the malformed packets caused {lines} log lines")
+    })?;
     Ok(Outcome::Held(format!(
-        "{SESSIONS} sessions noticed nothing of {} datagrams; {lines} lines of log",
+        "{SESSIONS} sessions were unaffected by {} datagrams; {lines} log lines",
         sent + GARBAGE
     )))
 }
@@ -210,6 +212,6 @@ pub fn address_in_use(setting: &FaultParams) -> Result<Outcome, Error> {
         format!("{} addresses for {size} sessions", addresses.len())
     })?;
     Ok(Outcome::Held(format!(
-        "{refused} guesses were refused, {size} sessions have an address each"
+        "{refused} conflicting addresses were refused, {size} sessions have an address each"
     )))
 }

@@ -46,7 +46,7 @@ pub fn endless(setting: &FaultParams) -> Result<Outcome, Error> {
     while begun.elapsed() < REDIAL_DURATION {
         calls += 1;
         broken.dial(1, None)?;
-        broken.wait_until("he is refused", REACTION_TIMEOUT, |report| {
+        broken.wait_until("the CPE is refused", REACTION_TIMEOUT, |report| {
             report.sessions_failed == calls
         })?;
         if calls == u64::from(LOGIN_BURST) {
@@ -60,14 +60,15 @@ pub fn endless(setting: &FaultParams) -> Result<Outcome, Error> {
         site.counter("redials_held_total")?,
     );
     ensure(judged <= most, || {
-        format!("he was judged {judged} times; {most} are allowed")
+        format!("the CPE caused {judged} authentication attempts; at most {most} are allowed")
     })?;
     ensure(held == calls - u64::from(LOGIN_BURST), || {
-        format!("of his {calls} calls {held} waited, or calls of others did")
+        format!("{held} of the CPE's {calls} calls were delayed, or calls of other subscribers were")
     })?;
     ensure_undisturbed(&mut neighbours, OTHER_SUBSCRIBERS)?;
     Ok(Outcome::Held(format!(
-        "a router with a wrong name was judged {judged} times in {} s, and {OTHER_SUBSCRIBERS} neighbours came in",
+        "a CPE with a wrong user name caused {judged} authentication attempts in {} s, and \
+         {OTHER_SUBSCRIBERS} other subscribers logged in",
         begun.elapsed().as_secs()
     )))
 }
@@ -104,7 +105,7 @@ pub fn waves(setting: &FaultParams) -> Result<Outcome, Error> {
         sent_again = lacs.report()?.retransmitted;
     }
     Ok(Outcome::Held(format!(
-        "{TUNNELS} tunnels of {LACS} LACs came {WAVES} times while the ids of those before rested; the table refused none, and the LACs \
-         repeated {repeated:?} messages"
+        "{TUNNELS} tunnels of {LACS} LACs connected {WAVES} times while the previous IDs were in hold-down; \
+         the table refused none, and the LACs retransmitted {repeated:?} messages"
     )))
 }

@@ -91,9 +91,11 @@ pub fn disconnect(setting: &FaultParams) -> Result<Outcome, Error> {
         &["disconnect", &id],
         &format!("{its_own} sessions"),
     )?;
-    simulator.wait_until("the tunnel's subscribers told", REACTION_TIMEOUT, |report| {
-        report.losses.get(LCP_TERMINATED) == Some(&its_own)
-    })?;
+    simulator.wait_until(
+        "the tunnel's subscribers are notified",
+        REACTION_TIMEOUT,
+        |report| report.losses.get(LCP_TERMINATED) == Some(&its_own),
+    )?;
     let rest = u64::from(SESSIONS) - its_own;
     expect_command(
         setting,
@@ -106,7 +108,7 @@ pub fn disconnect(setting: &FaultParams) -> Result<Outcome, Error> {
         format!("the node ended with {ended:?}")
     })?;
     let all = u64::from(SESSIONS);
-    let report = simulator.wait_until("all LACs told", REACTION_TIMEOUT, |report| {
+    let report = simulator.wait_until("all LACs are notified", REACTION_TIMEOUT, |report| {
         report.sessions_lost == all
     })?;
     ensure(report.losses.get(LCP_TERMINATED) == Some(&all), || {
@@ -120,7 +122,7 @@ pub fn disconnect(setting: &FaultParams) -> Result<Outcome, Error> {
     site.status()?;
     let left = node_api::sessions(&socket)?;
     ensure(left.is_empty(), || {
-        format!("{} sessions are left in the data folder", left.len())
+        format!("{} sessions are left in the data directory", left.len())
     })?;
     simulator.request(&Command::ResetMeasurements)?;
     simulator.dial(SESSIONS, Some(200))?;
@@ -128,6 +130,6 @@ pub fn disconnect(setting: &FaultParams) -> Result<Outcome, Error> {
         report.sessions_open == all
     })?;
     Ok(Outcome::Held(format!(
-        "{SESSIONS} subscribers told by LCP, none left in the data folder; all dialled again"
+        "{SESSIONS} subscribers notified by LCP, no session left in the data directory; all redialled"
     )))
 }

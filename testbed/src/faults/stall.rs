@@ -38,7 +38,7 @@ pub fn discards_backlog(setting: &FaultParams) -> Result<Outcome, Error> {
         }
         std::thread::sleep(STALL);
         daemon.thaw()?;
-        site.wait("the backlog thrown away", |status| {
+        site.wait("the backlog is discarded", |status| {
             drops(status, "backlog") >= before + STRAY_DATAGRAMS
         })?;
         ensure_undisturbed(&mut simulator, SESSIONS)?;
@@ -49,7 +49,8 @@ pub fn discards_backlog(setting: &FaultParams) -> Result<Outcome, Error> {
         format!("{looked_at} datagrams were handled that had waited through a stall")
     })?;
     Ok(Outcome::Held(format!(
-        "{ROUNDS} times, {} datagrams thrown away in {} stalls of packet threads; {SESSIONS} sessions undisturbed",
+        "{ROUNDS} times, {} datagrams discarded in {} stalls of packet threads; {SESSIONS} sessions \
+         undisturbed",
         drops(&status, "backlog"),
         node_api::counter(&status, "shard_stalls_total")
     )))

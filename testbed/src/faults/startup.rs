@@ -124,7 +124,7 @@ fn without_tun(setting: &FaultParams, launcher: &[&str], why: &str) -> Result<Ou
     let printed = site.printed()?;
     let lines: Vec<_> = printed.lines().filter(|line| line.contains("TUN")).collect();
     ensure(lines.len() == 1 && lines[0].contains(why), || {
-        format!("not one plain line about it: {lines:#?}")
+        format!("expected one clear log line about the TUN device: {lines:#?}")
     })?;
     let warnings = site.status()?.warnings;
     ensure(warnings.iter().any(|warning| warning.contains(why)), || {

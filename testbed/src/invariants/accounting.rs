@@ -85,13 +85,11 @@ impl Accounting {
     fn check_stop(&mut self, id: &str, octets: Option<u64>) -> Result<(), String> {
         let start = self.owed.get(&(true, id.to_owned()));
         if !start.is_some_and(|start| self.received.contains(start)) {
-            return Err(format!(
-                "the server hears of the end of {id}, and not of its beginning"
-            ));
+            return Err(format!("the server receives the Stop of {id} without its Start"));
         }
         match self.stopped.insert(id.to_owned(), octets) {
             Some(before) if before != octets => Err(format!(
-                "the server hears that {id} has sent {octets:?} octets, and has heard {before:?}"
+                "the server receives a count of {octets:?} bytes for {id}, after a count of {before:?}"
             )),
             _ => Ok(()),
         }
@@ -112,7 +110,7 @@ impl Accounting {
         );
         match self.owed.insert(what.clone(), sequence) {
             Some(other) if other != sequence => Err(format!(
-                "{:?} of {} is owed twice, as records {other} and {sequence}",
+                "{:?} of {} is queued twice, as records {other} and {sequence}",
                 owed.kind, what.1
             )),
             _ => Ok(()),
@@ -136,7 +134,7 @@ impl Accounting {
             let by_itself = process.is_some_and(|process| process.boot() == boot);
             if by_itself && !self.received.contains(&sequence) {
                 return Err(format!(
-                    "record {sequence} is off the table, and the server has not received it"
+                    "record {sequence} was removed from the table, but the server has not received it"
                 ));
             }
         }

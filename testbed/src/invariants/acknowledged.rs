@@ -21,7 +21,7 @@ impl Invariant for Acknowledged {
             return Ok(());
         };
         let Ok(Packet::Control(packet)) = header::decode(octets) else {
-            return Err(format!("node {node} sent what is no control message"));
+            return Err(format!("node {node} sent an invalid control message"));
         };
         let table = world.process(*node).map(|process| process.replica().table());
         // The tunnel was removed in the same step. Its earlier messages have been checked.
@@ -57,7 +57,7 @@ impl Invariant for Acknowledged {
                     ) =>
             {
                 Err(format!(
-                    "node {node} sends another message {} of tunnel {tunnel} than its row holds",
+                    "node {node} sends a message {} in tunnel {tunnel} that differs from the one in its row",
                     packet.header.ns
                 ))
             }

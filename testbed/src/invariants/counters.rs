@@ -36,7 +36,7 @@ impl Invariant for Counters {
         match before.filter(|before| before > octets) {
             None => Ok(()),
             Some(before) => Err(format!(
-                "node {node} shows {octets} octets of session {id}, and has shown {before}"
+                "node {node} shows {octets} bytes for session {id}, and has shown {before}"
             )),
         }
     }

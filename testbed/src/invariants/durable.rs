@@ -65,7 +65,8 @@ impl Invariant for Durable {
         let mut members = self.members.iter().map(|known| &known.members).chain([&now_so]);
         if !members.any(|members| world.is_durable(index, members)) {
             return Err(format!(
-                "node {node} speaks from its table at index {index}, which is not on a quorum's disks, but on those of {:?}",
+                "node {node} sends output based on index {index}, which is not on a quorum's disks, only on \
+                 those of {:?}",
                 world.holders(index)
             ));
         }

@@ -16,7 +16,7 @@ impl Invariant for FrameDelivery {
                 serial,
                 meant_for,
             } if serial != meant_for => Err(format!(
-                "LAC {lac} got a frame for call {meant_for} and takes it for call {serial}"
+                "LAC {lac} got a frame for call {meant_for} and delivers it to call {serial}"
             )),
             _ => Ok(()),
         }

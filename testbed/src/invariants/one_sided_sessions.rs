@@ -71,11 +71,11 @@ impl Invariant for OneSidedSessions {
             None => Ok(()),
             Some(((tunnel, session), _)) => {
                 let side = match open.contains(&(*tunnel, *session)) {
-                    true => "its row is open and nobody is online",
+                    true => "its row is open but its subscriber is offline",
                     false => "its subscriber is online and has no open row",
                 };
                 Err(format!(
-                    "session {tunnel}/{session} is half dead for {MAX_ONE_SIDED_TIME:?}: {side}"
+                    "session {tunnel}/{session} is one-sided for {MAX_ONE_SIDED_TIME:?}: {side}"
                 ))
             }
         }

@@ -82,7 +82,7 @@ impl OpenRows {
         match self.granted.contains(&(key, address)) {
             true => Ok(()),
             false => Err(format!(
-                "row {}/{} opens with {address}, which nobody granted",
+                "row {}/{} opens with {address}, which was never assigned",
                 key.0, key.1
             )),
         }

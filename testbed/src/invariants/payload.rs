@@ -45,7 +45,7 @@ impl Invariant for Payload {
                 match *before == content {
                     true => Ok(()),
                     false => Err(format!(
-                        "node {node} sends another message {} in tunnel {tunnel} than was sent before",
+                        "node {node} retransmits message {} in tunnel {tunnel} with different contents",
                         packet.header.ns
                     )),
                 }

@@ -46,7 +46,7 @@ impl Invariant for PppNegotiation {
                 octets,
             } => {
                 let Ok(frame) = Frame::parse(octets) else {
-                    return Err(format!("node {node} sent what is no PPP frame"));
+                    return Err(format!("node {node} sent an invalid PPP frame"));
                 };
                 let code = frame.information.first().copied().unwrap_or_default();
                 let right = match frame.protocol {
@@ -62,7 +62,7 @@ impl Invariant for PppNegotiation {
                 match right {
                     true => Ok(()),
                     false => Err(format!(
-                        "node {node} says {:#06x} code {code} in {tunnel}/{session}, whose row is {}open",
+                        "node {node} sends {:#06x} code {code} in {tunnel}/{session}, whose row is {}open",
                         frame.protocol,
                         if row.is_open() { "" } else { "not " }
                     )),

@@ -70,12 +70,12 @@ impl RadiusAuthorization {
         let identity = ppp.identity.clone().unwrap_or_default();
         if identity.chargeable_user != *class || identity.server_group.is_empty() {
             return Err(format!(
-                "session {tunnel}/{id} has the class {class:?}, and of another Accept {identity:?}"
+                "session {tunnel}/{id} has the class {class:?}, but {identity:?} from another Access-Accept"
             ));
         }
         match self.accepts.get_mut(class) {
             None => Err(format!(
-                "session {tunnel}/{id} has the class {class:?}, of no Accept"
+                "session {tunnel}/{id} has the class {class:?}, which no Access-Accept contained"
             )),
             Some((user, _)) if *user != ppp.user => Err(format!(
                 "session {tunnel}/{id} of {} is online by an Accept for {}",
@@ -83,7 +83,7 @@ impl RadiusAuthorization {
                 user.escape_ascii()
             )),
             Some((_, Some(other))) if *other != session => Err(format!(
-                "the Accept {class:?} has let in {}/{} and {tunnel}/{id}",
+                "the Access-Accept {class:?} has authorized both {}/{} and {tunnel}/{id}",
                 other.0, other.1
             )),
             Some((_, used)) => {

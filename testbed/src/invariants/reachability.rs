@@ -72,7 +72,7 @@ impl DegradedHandover {
             *overdue += passed;
             if *overdue > HANDOVER_TIMEOUT {
                 return Err(format!(
-                    "node {node} has lost a way for {HANDOVER_TIMEOUT:?} and still {what}"
+                    "node {node} has lacked a route for {HANDOVER_TIMEOUT:?} and still {what}"
                 ));
             }
         }
@@ -191,7 +191,8 @@ impl DegradedHandover {
         match heirs.iter().find(no_better) {
             None => Ok(()),
             Some(heir) => Err(format!(
-                "node {leader} gives the groups of node {from} to node {heir}, which can do no more"
+                "node {leader} gives the groups of node {from} to node {heir}, whose reachability is no \
+                 better"
             )),
         }
     }

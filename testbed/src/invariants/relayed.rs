@@ -11,7 +11,9 @@ impl Invariant for Relayed {
 
     fn check(&mut self, _: &World, fact: &Fact) -> Result<(), String> {
         match fact {
-            Fact::Relayed { node, before: 1.. } => Err(format!("node {node} relays what was relayed to it")),
+            Fact::Relayed { node, before: 1.. } => {
+                Err(format!("node {node} relays a packet that was already relayed"))
+            }
             _ => Ok(()),
         }
     }

@@ -19,7 +19,7 @@ pub fn new_calls(world: &World, lac: usize) -> Result<(), Violation> {
         true => Ok(()),
         false => Err(Violation {
             invariant: "service",
-            what: format!("30 s after the trouble new calls do not work; {}", lac.describe()),
+            what: format!("new calls fail 30 s after the faults ended; {}", lac.describe()),
         }),
     }
 }
@@ -34,7 +34,7 @@ pub fn all_online(world: &World) -> Result<(), Violation> {
         Some(lac) => Err(Violation {
             invariant: "service",
             what: format!(
-                "not everybody is online two minutes after the trouble; {}",
+                "not all subscribers are online two minutes after the faults ended; {}",
                 lac.describe()
             ),
         }),
@@ -52,7 +52,7 @@ pub fn sites_up(world: &World) -> Result<(), Violation> {
         Some(far) => Err(Violation {
             invariant: "service",
             what: format!(
-                "two minutes after the trouble line {} is up {} times",
+                "two minutes after the faults ended, site-to-site tunnel {} is up {} times",
                 far.line,
                 far.links_up()
             ),
@@ -86,7 +86,7 @@ pub fn rows_match_subscribers(world: &World) -> Result<(), Violation> {
             return Err(Violation {
                 invariant: "half-dead",
                 what: format!(
-                    "two minutes after the trouble rows {:?} have nobody, and {:?} have no row",
+                    "two minutes after the faults ended, rows {:?} have no subscriber, and {:?} have no row",
                     open.difference(&online).collect::<Vec<_>>(),
                     online.difference(&open).collect::<Vec<_>>(),
                 ),
@@ -111,7 +111,7 @@ pub fn no_pending_coa(world: &World) -> Result<(), Violation> {
         Some(machine) => Err(Violation {
             invariant: "orders",
             what: format!(
-                "two minutes after the trouble node {} still waits for an order to be carried out",
+                "two minutes after the faults ended, node {} still waits for a request to complete",
                 machine.id()
             ),
         }),
@@ -129,7 +129,8 @@ pub fn sessions_have_engines(world: &World) -> Result<(), Violation> {
         Some((tunnel, session)) => Err(Violation {
             invariant: "engines",
             what: format!(
-                "two minutes after the trouble session {tunnel}/{session} is open and nothing runs its PPP"
+                "two minutes after the faults ended, session {tunnel}/{session} is open and nothing runs \
+                 its PPP"
             ),
         }),
     }

@@ -132,14 +132,14 @@ impl Invariant for SessionSurvival {
             },
             // Either end may have given up first.
             Fact::LineDown { line, loss } if !self.may_give_up(world) && !knew(&remote_lns_index(*line)) => {
-                Err(format!("line {line} is lost: {loss:?}"))
+                Err(format!("site-to-site tunnel {line} is lost: {loss:?}"))
             }
             Fact::TunnelLost {
                 lac,
                 loss: LossReason::GaveUp,
                 ..
             } if !self.may_give_up(world) && !knew(lac) => Err(format!(
-                "LAC {lac} got no answer for {RETRANSMIT_CYCLE:?}, although all was well"
+                "LAC {lac} got no answer for {RETRANSMIT_CYCLE:?}, although no fault was active"
             )),
             _ => Ok(()),
         }

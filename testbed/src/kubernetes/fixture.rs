@@ -95,7 +95,7 @@ impl ChartFixture {
             seen: Vec::new(),
         };
         println!(
-            "installed, and {sessions} subscribers are in: {} s",
+            "installed, and {sessions} subscribers are online: {} s",
             begun.elapsed().as_secs()
         );
         stage.measure("nothing, for comparison", |_| {

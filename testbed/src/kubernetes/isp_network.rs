@@ -58,7 +58,7 @@ impl IspNetwork {
             lac.ip(&format!("address add {address}/24 dev eth0"))?;
         }
         let folder = holdfast_lab::cleanup::temporary_dir("holdfast-router-")
-            .map_err(|source| Error::io("temporary folder", source))?;
+            .map_err(|source| Error::io("temporary directory", source))?;
         let file = folder.path().join("bird.conf");
         fs::write(&file, bird_config(own, nodes)).map_err(|source| Error::io(&file, source))?;
         let bird = format!(
@@ -92,7 +92,7 @@ fn own_address(router: &str, nodes: &[Ipv4Addr]) -> Result<Ipv4Addr> {
     words
         .nth(1)
         .and_then(|address| address.parse().ok())
-        .ok_or_else(|| Error::unmet(format!("the router has no way to the node {node}: {route}")))
+        .ok_or_else(|| Error::unmet(format!("the router has no route to the node {node}: {route}")))
 }
 
 /// Returns the BIRD configuration of the router, which serves both the LACs and the core with ECMP over all

@@ -62,7 +62,7 @@ impl HelmRelease {
         previous: Option<&Path>,
     ) -> Result<Self> {
         let folder = holdfast_lab::cleanup::temporary_dir("holdfast-kubernetes-")
-            .map_err(|source| Error::io("temporary folder", source))?;
+            .map_err(|source| Error::io("temporary directory", source))?;
         let previous = previous.map(|previous| (PREVIOUS_TAG, previous));
         for (tag, program) in [("test-1", program), ("test-2", program)]
             .into_iter()

@@ -229,7 +229,7 @@ fn grow(stage: &mut ChartFixture) -> Result<()> {
 
 fn node(stage: &mut ChartFixture) -> Result<()> {
     let Some(destroy) = stage.destroy.clone() else {
-        println!("  not played: --destroy COMMAND is missing");
+        println!("  skipped: --destroy COMMAND is missing");
         return Ok(());
     };
     stage.measure("a node is lost permanently", |stage| {

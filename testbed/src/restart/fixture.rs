@@ -107,7 +107,7 @@ impl RestartFixture {
         self.node
             .daemon
             .pid()
-            .expect("a scenario looks only while the node runs")
+            .expect("a scenario queries the node only while it runs")
     }
 
     pub fn kill(&mut self) -> Result<(), Error> {

@@ -90,7 +90,9 @@ impl Options {
             if run.failure.is_some() {
                 failed.store(true, Ordering::Relaxed);
             }
-            runs.lock().expect("a run that panics says so instead").push(run);
+            runs.lock()
+                .expect("a run reports its panic as a failure")
+                .push(run);
         };
         std::thread::scope(|scope| {
             for _ in 0..self.threads.max(1) {
@@ -118,11 +120,13 @@ impl Options {
 }
 
 fn parse_trace(text: &str) -> Result<Range<Duration>, String> {
-    let (from, to) = text.split_once('-').ok_or("two times are wanted: 35-41")?;
+    let (from, to) = text
+        .split_once('-')
+        .ok_or("expected a range of seconds, such as 35-41")?;
     let seconds = |text: &str| {
         let seconds: f64 = text
             .parse()
-            .map_err(|_| format!("{text:?} is no number of seconds"))?;
+            .map_err(|_| format!("{text:?} is not a number of seconds"))?;
         Duration::try_from_secs_f64(seconds).map_err(|error| error.to_string())
     };
     Ok(seconds(from)?..seconds(to)?)

@@ -324,7 +324,7 @@ mod tests {
             Fault::Die {
                 death: CrashKind::PowerLoss,
                 ..
-            } => "power loss, and a write that is torn",
+            } => "power loss with a torn write",
             Fault::AllDie {
                 death: CrashKind::Killed,
                 ..
@@ -334,8 +334,8 @@ mod tests {
                 ..
             } => "power loss of the whole cluster",
             Fault::Stop { .. } => "stall",
-            Fault::StopLeader { .. } => "stall of the leader, and a death",
-            Fault::Overtaken { .. } => "proposals of a process that is over",
+            Fault::StopLeader { .. } => "stall of the leader, and a crash",
+            Fault::Overtaken { .. } => "proposals of a process that has exited",
             Fault::Cut { ways, .. } => match ways.iter().any(|(from, to)| ways.contains(&(*to, *from))) {
                 true => "partition",
                 false => "partition in one direction",
@@ -346,8 +346,8 @@ mod tests {
                 "a link that fails in one direction"
             }
             Fault::Links { nodes, side, .. } => match (nodes.len(), side) {
-                (0..=2, Side::Lacs) => "no way to the LACs",
-                (0..=2, Side::Core) => "no way to the core",
+                (0..=2, Side::Lacs) => "no route to the LACs",
+                (0..=2, Side::Core) => "no route to the core",
                 (_, Side::Lacs) => "restart of the LACs' router",
                 (_, Side::Core) => "restart of the core's router",
             },

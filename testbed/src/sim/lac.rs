@@ -416,7 +416,7 @@ impl Lac {
                 ..
             } => {
                 let loss = match reason {
-                    CallEnd::Local(result) => LossReason::Cleared(format!("by itself: {result:?}")),
+                    CallEnd::Local(result) => LossReason::Cleared(format!("closed locally: {result:?}")),
                     other => LossReason::Cleared(format!("{other:?}")),
                 };
                 self.end_call(now, local, loss);
@@ -435,7 +435,7 @@ impl Lac {
     fn poll_clients(&mut self, now: Duration) {
         let sessions: Vec<_> = self.line.calls.keys().copied().collect();
         for session in sessions {
-            let call = self.line.calls.get_mut(&session).expect("a call that there is");
+            let call = self.line.calls.get_mut(&session).expect("the call exists");
             let mut over = false;
             for event in std::mem::take(&mut call.client.events) {
                 match (event, self.line.connection.peer().tunnel, call.peer) {

@@ -462,7 +462,7 @@ impl World {
 
     fn at_node(&mut self, node: u64, arrival: ProcessInput) {
         let now = self.now;
-        let machine = self.machines.get_mut(&node).expect("a node that there is");
+        let machine = self.machines.get_mut(&node).expect("the node exists");
         let out = machine.handle(now, arrival);
         self.send_all(node, out);
     }

@@ -26,7 +26,7 @@ pub fn run(context: &Context) -> Outcome {
 
 fn measure(node: &Path) -> Outcome {
     let Ok(folder) = tempfile::tempdir() else {
-        return Outcome::single("bench --quick", Err("no temporary folder".into()));
+        return Outcome::single("bench --quick", Err("cannot create a temporary directory".into()));
     };
     let file = folder.path().join("bench.json");
     let mut command = testbed_command(node, &["bench", "--quick"]);

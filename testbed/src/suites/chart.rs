@@ -27,16 +27,25 @@ pub fn run(context: &Context) -> Outcome {
             programs: programs.clone(),
         };
         let tests: [(&str, &dyn Fn() -> Result<()>); 8] = [
-            ("lint, by Helm 3 and 4", &|| chart.lint()),
-            ("twice the same, whoever renders", &|| {
-                chart.renders_deterministically()
+            ("helm lint passes with Helm 3 and 4", &|| chart.lint()),
+            (
+                "rendering is reproducible, and the same with Helm 3 and 4",
+                &|| chart.renders_deterministically(),
+            ),
+            ("the manifests are valid for Kubernetes", &|| chart.validate()),
+            ("the manifests are consistent with each other", &|| {
+                chart.objects_are_consistent()
             }),
-            ("right for Kubernetes", &|| chart.validate()),
-            ("parts fit together", &|| chart.objects_are_consistent()),
-            ("the budget protects the quorum", &|| chart.protects_quorum()),
+            ("the PodDisruptionBudget protects the quorum", &|| {
+                chart.protects_quorum()
+            }),
             ("NET_RAW only where it is used", &|| chart.adds_net_raw()),
-            ("mistakes are named", &|| chart.reports_invalid_values()),
-            ("the manual's values", &|| chart.renders_manual_example()),
+            ("invalid values are rejected with a clear error", &|| {
+                chart.reports_invalid_values()
+            }),
+            ("the example values in the manual are valid", &|| {
+                chart.renders_manual_example()
+            }),
         ];
         let mut outcome = Outcome::default();
         for (name, test) in tests {
@@ -49,7 +58,7 @@ pub fn run(context: &Context) -> Outcome {
         let taken = chart
             .config_is_accepted_by(node)
             .map_err(|error| error.to_string());
-        outcome.add("holdfast takes the configuration", taken);
+        outcome.add("holdfast accepts the rendered configuration", taken);
         outcome
     })
 }
@@ -195,7 +204,7 @@ impl Chart {
     fn renders_deterministically(&self) -> Result<()> {
         let first = self.render("helm", &values(), &[])?;
         expect_that(first == self.render("helm", &values(), &[])?, || {
-            "another text each time".into()
+            "two renderings differ".into()
         })?;
         let sorted = |text: String| {
             let mut parts: Vec<String> = text.split("\n---\n").map(|part| part.trim().to_owned()).collect();
@@ -257,10 +266,10 @@ impl Chart {
         }
         expect_that(
             budget["spec"]["maxUnavailable"] == 1 && members["spec"]["replicas"] == 5,
-            || "one of five may be away".into(),
+            || "one of five members may be unavailable".into(),
         )?;
         expect_that(service["spec"]["clusterIP"] == "None", || {
-            "LACs must not go by a Service".into()
+            "LAC traffic must not go through a Service".into()
         })?;
         let text = of("ConfigMap")?["data"]["holdfast.toml"]
             .as_str()
@@ -268,7 +277,7 @@ impl Chart {
         let count = |what: &str| text.matches(what).count();
         expect_that(
             count("[[member]]") == 5 && count("witness = true") == 1 && text.contains("lns-4.lns:1710"),
-            || format!("other members than pods:\n{text}"),
+            || format!("the members do not match the pods:\n{text}"),
         )?;
         expect_that(text.contains("\nfast_path = [\"eth1\",\"eth2\"]\n"), || {
             format!("fastPathInterfaces has no effect:\n{text}")
@@ -294,7 +303,7 @@ impl Chart {
                 false => &stray["metadata"]["labels"],
             };
             expect_that(own["app.kubernetes.io/name"].is_null(), || {
-                format!("taken for a member: {}", stray["metadata"]["name"])
+                format!("wrongly selected as a member: {}", stray["metadata"]["name"])
             })?;
         }
         let secrets = objects.iter().filter(|object| object["kind"] == "Secret");
@@ -384,12 +393,12 @@ impl Chart {
         ];
         for (mistake, words) in mistakes {
             let error = match self.render("helm", &values(), &["--set", mistake]) {
-                Ok(_) => return Err(Error::unmet(format!("{mistake} is taken"))),
+                Ok(_) => return Err(Error::unmet(format!("{mistake} is accepted"))),
                 Err(error) => error.to_string(),
             };
             if let Some(missing) = words.iter().find(|word| !error.contains(**word)) {
                 return Err(Error::unmet(format!(
-                    "{mistake}: {missing:?} is not said: {error}"
+                    "{mistake}: the error lacks {missing:?}: {error}"
                 )));
             }
         }

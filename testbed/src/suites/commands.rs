@@ -74,7 +74,7 @@ pub fn restart(context: &Context) -> Outcome {
             outcome.merge(
                 storm
                     .join()
-                    .expect("a scenario that fails says so instead of panicking"),
+                    .expect("a failing scenario returns an error instead of panicking"),
             );
             outcome
         })

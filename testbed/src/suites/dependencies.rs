@@ -69,7 +69,7 @@ pub fn run(context: &Context) -> Outcome {
         Ok(packages) => {
             let mut outcome = Outcome::default();
             outcome.add("licences", licences(&packages));
-            outcome.add("one version of each", versions(&packages));
+            outcome.add("one version of each crate", versions(&packages));
             outcome
         }
     }
@@ -112,8 +112,9 @@ fn versions(packages: &[Package]) -> Result<(), String> {
     let gone = ALLOWED_DUPLICATES
         .iter()
         .filter(|(name, begins, _)| !has(name, begins));
-    let gone = gone
-        .map(|(name, begins, who)| format!("{name} {begins} is no longer wanted by {who}: strike it here"));
+    let gone = gone.map(|(name, begins, who)| {
+        format!("{name} {begins} is no longer wanted by {who}: remove it from this list")
+    });
     fail_if_any(twice.chain(gone))
 }
 

@@ -47,8 +47,11 @@ const CHART_CAPABILITIES: Case = Case {
 pub fn run(context: &Context) -> Outcome {
     context.with_node(|node| {
         let serves = |case| serves(node, case).map_err(|error| error.to_string());
-        let mut outcome = Outcome::single("serves without root", serves(&MINIMAL_CAPABILITIES));
-        outcome.add("has its fast path without root", serves(&CHART_CAPABILITIES));
+        let mut outcome = Outcome::single(
+            "the container serves subscribers without root",
+            serves(&MINIMAL_CAPABILITIES),
+        );
+        outcome.add("the fast path works without root", serves(&CHART_CAPABILITIES));
         outcome
     })
 }
@@ -56,7 +59,7 @@ pub fn run(context: &Context) -> Outcome {
 fn serves(program: &Path, case: &Case) -> Result<()> {
     install_missing(&[("runc", "runc"), ("umoci", "umoci")])?;
     let folder = holdfast_lab::cleanup::temporary_dir("holdfast-image-")
-        .map_err(|source| Error::io("temporary folder", source))?;
+        .map_err(|source| Error::io("temporary directory", source))?;
     let (folder, image) = (folder.path(), folder.path().join("holdfast.tar"));
     image::build(program, "holdfast:test", &image)?;
     let (layout, bundle) = (folder.join("layout"), folder.join("bundle"));
@@ -87,7 +90,9 @@ fn serves(program: &Path, case: &Case) -> Result<()> {
     let ended = judged
         .and(ended)
         .map_err(|error| Error::unmet(format!("{error}\n{log}")))?;
-    expect_that(ended.success(), || format!("it ended with {ended}\n{log}"))
+    expect_that(ended.success(), || {
+        format!("the container exited with {ended}\n{log}")
+    })
 }
 
 /// Edits the runc configuration to resemble a pod, with the configuration and data mounted from the host.
@@ -146,7 +151,7 @@ fn check_container(name: &str, case: &Case) -> Result<()> {
         }
     };
     expect_that(status["tun"]["up"] == true, || {
-        format!("it has no TUN interface: {}", status["tun"])
+        format!("the container has no TUN interface: {}", status["tun"])
     })?;
     let said = &status["fast_path"]["text"];
     let reason = said
@@ -155,7 +160,7 @@ fn check_container(name: &str, case: &Case) -> Result<()> {
         .unwrap_or_default();
     expect_that(
         case.fast_path.iter().any(|start| reason.starts_with(start)),
-        || format!("the fast path says {said}"),
+        || format!("the fast path status is {said}"),
     )?;
     inside(&["/usr/bin/bird", "--version"]).map(drop)
 }

@@ -25,23 +25,32 @@ pub fn run(context: &Context) -> Outcome {
             false => standalone::restarts(node, node, 1000),
         };
         let all: [(&str, &dyn Fn() -> Result<()>); 9] = [
-            ("killed and upgraded under load", &restarts),
-            ("the bills are right", &|| billing::stops_match_traffic(node)),
+            ("kills and upgrades under load", &restarts),
+            ("accounting stays correct across restarts", &|| {
+                billing::stops_match_traffic(node)
+            }),
             ("sessions change under load", &|| {
                 session_changes::under_load(node)
             }),
-            ("what is protected stays so", &|| {
+            ("protected addresses stay protected across a restart", &|| {
                 standalone::protection_survives_restart(node)
             }),
-            ("the routers hear nothing of a restart", &|| {
+            ("a restart withdraws only stale routes", &|| {
                 standalone::routes_stay_announced(node)
             }),
-            ("a node that does not come back", &|| {
+            ("forwarding ends if the daemon does not come back", &|| {
                 standalone::linger_expires(node)
             }),
-            ("orders to end", &|| standalone::resources_are_released(node)),
-            ("a member of a cluster", &|| member::forwards_after_kill(node)),
-            ("a member that is removed", &|| member::removed(node)),
+            (
+                "commands and configuration changes release the keeper's resources",
+                &|| standalone::resources_are_released(node),
+            ),
+            ("a killed cluster member keeps forwarding", &|| {
+                member::forwards_after_kill(node)
+            }),
+            ("a removed member leaves no fast path behind", &|| {
+                member::removed(node)
+            }),
         ];
         let mut outcome = Outcome::default();
         for (name, test) in all.into_iter().filter(|(name, _)| name.contains(&context.filter)) {

@@ -42,7 +42,7 @@ pub fn run(context: &Context) -> Outcome {
     );
     let compared = check_committed_object(&context.workspace.join("node/bpf"));
     outcome.add(
-        "the committed object",
+        "the committed BPF object matches its source",
         compared.map_err(|error| error.to_string()),
     );
     outcome
@@ -56,7 +56,7 @@ fn check_committed_object(folder: &Path) -> Result<(), Box<dyn Error>> {
     holdfast_host::command::run(Command::new(folder.join("build.sh")).arg(&object))?;
     match fs::read(object)? == fs::read(folder.join(OBJECT))? {
         true => Ok(()),
-        false => Err("its source compiles to another one: run node/bpf/build.sh on Debian 12".into()),
+        false => Err("the source compiles to a different object: run node/bpf/build.sh on Debian 12".into()),
     }
 }
 

@@ -34,7 +34,7 @@ const TESTS: &[Test] = &[
         "V-32: Ethernet beside a site's tunnel follows the configuration",
         |program| config_changes::follow_the_configuration(program, false),
     ),
-    ("V-45: Ethernet over a narrow IPv6 path", |program| {
+    ("V-45: Ethernet over an IPv6 path with a small MTU", |program| {
         config_changes::follow_the_configuration(program, true)
     }),
     ("Ethernet with QEMU over UDP and IP", |program| {

@@ -21,12 +21,12 @@ const TESTS: &[LabTest] = &[
         run: dial_and_redial,
     },
     LabTest {
-        name: "a client that loses its LNS is seen to go down",
+        name: "the lab detects that a client has lost its LNS",
         guests: 2,
         run: loss_is_seen,
     },
     LabTest {
-        name: "transfers between a guest and the host behind",
+        name: "TCP transfers between a guest and the core host",
         guests: 1,
         run: transfers,
     },

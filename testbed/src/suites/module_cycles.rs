@@ -22,7 +22,7 @@ pub fn find(workspace: &Path) -> Vec<String> {
     let finding = |directory: &&str| {
         let graph = graph(&workspace.join(directory));
         if graph.is_empty() {
-            return Some(format!("{directory}: no source there"));
+            return Some(format!("{directory}: no source files found"));
         }
         let cycles = cycles(graph);
         (!cycles.is_empty()).then(|| format!("{directory}: these modules use each other: {cycles:?}"))

@@ -42,7 +42,7 @@ pub fn run_all(context: &Context) -> Outcome {
     };
     let mut outcome = Outcome::default();
     for (name, arguments) in [
-        ("the alerts are rules", ["check", "rules", "alerts.yml"]),
+        ("the alert rules are valid", ["check", "rules", "alerts.yml"]),
         (
             "the alerts fire when they should",
             ["test", "rules", "alerts-test.yml"],
@@ -54,12 +54,12 @@ pub fn run_all(context: &Context) -> Outcome {
     }
     let page = context.workspace.join("docs/monitoring.md");
     outcome.add(
-        "the manual's scrape configuration",
+        "the scrape configuration in the manual is valid",
         check_scrape_config(&promtool, &page),
     );
     outcome.merge(context.with_node(|node| {
         Outcome::single(
-            "a node exports what they name",
+            "a node exports every metric that the alerts and the dashboard use",
             check_exported_metrics(node, &promtool, &folder),
         )
     }));
@@ -161,7 +161,7 @@ fn every_name_is_known(file: &PathBuf, exported: &BTreeSet<&str>) -> Result<(), 
     match unknown.is_empty() {
         true => Ok(()),
         false => Err(format!(
-            "{} names what no node exports: {unknown:?}",
+            "{} uses metrics that no node exports: {unknown:?}",
             file.display()
         )),
     }

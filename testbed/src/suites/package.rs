@@ -58,7 +58,7 @@ fn roll_back(node: &Path) -> Result<()> {
 /// Runs the two upgrade tests in parallel, because their guests mostly wait.
 fn run_upgrade_tests(node: &Path, next: &Path) -> Result<Outcome> {
     let folder = cleanup::temporary_dir("holdfast-packages-");
-    let folder = folder.map_err(|source| Error::io("a folder for packages", source))?;
+    let folder = folder.map_err(|source| Error::io("a directory for packages", source))?;
     let packages = [
         package::build(node, FIRST, folder.path())?,
         package::build(next, NEXT, folder.path())?,
@@ -72,7 +72,7 @@ fn run_upgrade_tests(node: &Path, next: &Path) -> Result<Outcome> {
         );
         let turn = turn
             .join()
-            .expect("a test that fails says so instead of panicking");
+            .expect("a failing test returns an error instead of panicking");
         outcome.add("a member waits for its turn to restart", turn);
         Ok(outcome)
     })
@@ -94,7 +94,7 @@ fn install(host: &Guest, version: &str) -> Result<()> {
 /// exited.
 fn wait_for_new_binary(host: &Guest) -> Result<()> {
     let look = "[ \"$(readlink /proc/$(systemctl show -P MainPID holdfast)/exe)\" = /usr/bin/holdfast ]";
-    wait_for(host, "the new program to run", look)
+    wait_for(host, "the new binary to run", look)
 }
 
 fn wait_for(guest: &Guest, what: &str, script: &str) -> Result<()> {

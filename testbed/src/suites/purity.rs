@@ -98,7 +98,7 @@ fn impurities(workspace: &Path, directory: &str, except: &[&str]) -> Vec<String>
     let mut files = sources(&workspace.join(directory));
     files.extend(Some(workspace.join(directory).with_extension("rs")).filter(|root| root.is_file()));
     if files.is_empty() {
-        findings.push(format!("{directory}: no source there"));
+        findings.push(format!("{directory}: no source files found"));
     }
     for path in files {
         let place = relative(workspace, &path);

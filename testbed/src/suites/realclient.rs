@@ -52,7 +52,7 @@ const TESTS: &[LabTest] = &[
         run: radius::ms_chap_v2,
     },
     LabTest {
-        name: "FreeRADIUS: route, rates, Session-Timeout",
+        name: "FreeRADIUS: route, rate limits, Session-Timeout",
         guests: 1,
         run: radius::route_rates_and_timeout,
     },
@@ -82,12 +82,12 @@ const TESTS: &[LabTest] = &[
         run: sites::encrypted_to_xl2tpd,
     },
     LabTest {
-        name: "tunnel secret right",
+        name: "correct tunnel secret",
         guests: 1,
         run: authentication::secret_right,
     },
     LabTest {
-        name: "tunnel secret wrong",
+        name: "wrong tunnel secret is refused",
         guests: 1,
         run: authentication::secret_wrong,
     },
@@ -97,7 +97,7 @@ const TESTS: &[LabTest] = &[
         run: traffic::ping_behind,
     },
     LabTest {
-        name: "the host of the LNS is not reached, but for what a subscriber needs",
+        name: "subscribers reach only the services that they need on the LNS host",
         guests: 1,
         run: host_protection::host_of_the_lns,
     },
@@ -107,27 +107,27 @@ const TESTS: &[LabTest] = &[
         run: traffic::transfer_both_ways,
     },
     LabTest {
-        name: "the kernel forwards by itself: ping, and 10 MB over TCP each way",
+        name: "fast path: ping, and 10 MB over TCP each way",
         guests: 1,
         run: fast_path::forwards_traffic,
     },
     LabTest {
-        name: "brought by l2tpns, which is the LAC, from PPPoE",
+        name: "a PPPoE client, with l2tpns as the LAC",
         guests: 1,
         run: tunnel_switching::from_l2tpns,
     },
     LabTest {
-        name: "a line of our own to l2tpns",
+        name: "a site-to-site tunnel to l2tpns",
         guests: 0,
         run: sites::to_l2tpns,
     },
     LabTest {
-        name: "a line of our own to xl2tpd, with networks behind both",
+        name: "a site-to-site tunnel to xl2tpd, with networks behind both ends",
         guests: 1,
         run: sites::to_xl2tpd,
     },
     LabTest {
-        name: "two Holdfasts join two sites, and are killed in turn",
+        name: "two Holdfast nodes connect two sites, and are killed in turn",
         guests: 0,
         run: sites::between_two_nodes,
     },
@@ -162,12 +162,12 @@ const TESTS: &[LabTest] = &[
         run: ipv6::ipv6_only,
     },
     LabTest {
-        name: "IPv6 asked for and not there",
+        name: "IPv6: requested by the client but not configured",
         guests: 1,
         run: ipv6::not_configured,
     },
     LabTest {
-        name: "IPv6: kill -9 and start again",
+        name: "IPv6: kill -9 and restart",
         guests: 1,
         run: ipv6::kill,
     },
@@ -177,27 +177,27 @@ const TESTS: &[LabTest] = &[
         run: redial::hang_up,
     },
     LabTest {
-        name: "vanish, redial from the same address and port",
+        name: "a client vanishes and redials from the same address and port",
         guests: 2,
         run: redial::power_loss,
     },
     LabTest {
-        name: "the same with a fixed address",
+        name: "a client with a fixed address vanishes and redials",
         guests: 2,
         run: redial::power_loss_with_static_address,
     },
     LabTest {
-        name: "kill -9 and start again",
+        name: "kill -9 and restart",
         guests: 1,
         run: restart::kill,
     },
     LabTest {
-        name: "SIGTERM and start again",
+        name: "SIGTERM and restart",
         guests: 1,
         run: restart::terminate,
     },
     LabTest {
-        name: "kill -9 in a ping flood",
+        name: "kill -9 during a ping flood",
         guests: 1,
         run: restart::kill_in_flood,
     },
@@ -215,7 +215,7 @@ const LONG_TESTS: &[LabTest] = &[
         run: radius::chap,
     },
     LabTest {
-        name: "passed on to l2tpns: ping, and 10 MB over TCP",
+        name: "tunnel switching to l2tpns: ping, and 10 MB over TCP",
         guests: 1,
         run: tunnel_switching::to_l2tpns,
     },

@@ -58,7 +58,8 @@ fn built_once(transcript: &str) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "compiled for the tests alone: {}\nadd them, or the features that they want, to the dependencies in testbed/Cargo.toml",
+        "compiled only for the tests: {}\nadd them, or the features that they want, to the dependencies in \
+         testbed/Cargo.toml",
         again.join(", ")
     ))
 }

@@ -154,7 +154,7 @@ impl Lns {
         if self.dead {
             return;
         }
-        match header::decode(octets).expect("the simulator sends sound datagrams") {
+        match header::decode(octets).expect("the simulator sends valid datagrams") {
             Packet::Control(packet) => {
                 let id = match packet.header.tunnel {
                     Some(id) => id,

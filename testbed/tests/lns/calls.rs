@@ -48,7 +48,7 @@ fn s_72_reused_session_id_ends_the_old_call() {
     world.run_for(seconds(1));
     let tunnel = world.table().tunnel(world.tunnel()).expect("a tunnel");
     let rows: Vec<_> = tunnel.sessions().collect();
-    assert_eq!(rows.len(), 1, "the new call alone");
+    assert_eq!(rows.len(), 1, "only the new call");
     assert!(!old.contains(&(world.tunnel(), rows[0].0)));
     assert!(world.sessions().is_empty(), "no actor before the ICCN");
     assert_eq!(world.actor_restarts(), 0);
@@ -119,7 +119,7 @@ fn s_82_calls_over_the_tunnel_limit_are_refused_temporarily() {
     world.run_for(seconds(20));
     assert!(
         world.lacs[0].line.calls[&session(4)].client.is_up(),
-        "there is room again"
+        "capacity is available again"
     );
 }
 
@@ -174,7 +174,7 @@ fn freed_session_id_is_not_reused_immediately() {
         let call = &world.lacs[0].line.calls[&session(call)];
         assert!(
             seen.insert(call.peer.expect("answered")),
-            "an id came again within a minute"
+            "an ID was reused within a minute"
         );
         let id = session(call_id(&world));
         world.at_lac(0, |lac, now| lac.hang_up(now, id));

@@ -112,7 +112,7 @@ fn abandoned_tunnel_sends_nothing_even_after_a_restart() {
     world.run_until(seconds(1), |world| world.state(tunnel) == TunnelState::Closed);
     world.restart(InFlight::Lost);
     world.run_for(seconds(60));
-    assert_eq!(world.said.len(), said, "not a word");
+    assert_eq!(world.said.len(), said, "nothing is sent");
     assert_eq!(
         (world.table().tunnel_count(), world.table().session_count()),
         (0, 0)

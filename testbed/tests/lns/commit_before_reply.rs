@@ -35,7 +35,7 @@ fn call_setup_waits_for_each_commit() {
         assert_eq!(
             world.control_messages_sent(),
             control,
-            "control messages left without a verdict"
+            "control messages were sent before the commit"
         );
         // Release all held proposals, including resubmissions. If there are none, PPP is waiting for its own
         // timers.

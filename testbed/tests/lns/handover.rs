@@ -47,7 +47,7 @@ fn held_call_is_answered_within_a_second() {
     assert!(!is_answered(&world, 2));
     assert!(
         !has_setup_in_progress(&world),
-        "nothing has begun: the group may go"
+        "no setup is in progress, so the group may move"
     );
     assert_eq!(world.table().session_count(), 2, "the call is in the table");
     world.run_until(Duration::from_millis(200), |world| is_answered(world, 2));

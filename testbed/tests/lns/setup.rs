@@ -56,7 +56,7 @@ fn s_11_late_sccrq_duplicates_leave_the_established_tunnel_intact() {
     assert_eq!(world.table().tunnel_count(), 1);
     world.repeat_sccrq(0);
     world.run_for(seconds(1));
-    assert_eq!(world.table().tunnel_count(), 2, "taken for a restarted LAC");
+    assert_eq!(world.table().tunnel_count(), 2, "treated as a restarted LAC");
     world.run_for(seconds(80));
     assert_eq!(world.table().tunnel_count(), 1, "which never came");
     assert_eq!(world.state(tunnel), TunnelState::Established);

@@ -131,7 +131,7 @@ fn inherited_address_passes_to_the_next_user_without_hold_down() {
     assert_eq!(
         owed.collect::<Vec<_>>(),
         expected,
-        "nobody is accounted for in between"
+        "no session is accounted for in between"
     );
 }
 
@@ -167,11 +167,11 @@ fn endless_renegotiation_is_throttled() {
         world.run_for(Duration::from_millis(10));
     }
     let (proposed, asked) = (world.proposed - before.0, world.authentications - before.1);
-    assert!((5..=10).contains(&asked), "{asked} questions in 20 s");
+    assert!((5..=10).contains(&asked), "{asked} requests in 20 s");
     assert!(proposed <= 60, "{proposed} changes in 20 s");
     world.run_for(seconds(20));
     assert!(
         world.lacs[0].first().client.is_up(),
-        "he is online once he lets it be"
+        "the subscriber is online once it stops renegotiating"
     );
 }

@@ -105,8 +105,8 @@ fn snapshot_gives_a_running_owners_tunnels_a_new_generation() {
         run(&setup).failure
     };
     let found = (1..=10).find_map(|seed| Some((seed, failure(Some(Bug::LifeReused), seed)?)));
-    let (seed, planted) = found.expect("a life is used twice within ten seeds");
-    assert!(planted.what.contains("the same life"), "{planted:?}");
+    let (seed, planted) = found.expect("a generation is used twice within ten seeds");
+    assert!(planted.what.contains("the same generation"), "{planted:?}");
     let fixed = failure(None, seed);
     assert!(fixed.is_none(), "seed {seed}: {fixed:?}");
 }

@@ -15,7 +15,7 @@ pub enum Error {
     /// An expectation failed.
     #[error("{0}")]
     Unmet(String),
-    #[error("the operator's socket: {0}")]
+    #[error("the control socket: {0}")]
     Api(#[from] holdfast_management::api::ClientError),
 }
 

@@ -192,7 +192,7 @@ impl ChaosFixture {
         let lost = far_end.map_or(Ok(0), RemoteLns::begin)?;
         if lost > 0 {
             self.violation(format!(
-                "{lost} lines of the cluster's own were lost since the scenario before"
+                "{lost} site-to-site tunnels were lost since the previous scenario"
             ));
         }
         Ok(())

@@ -205,7 +205,7 @@ impl Drop for Mesh {
 
 impl Switch {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("nobody panics with it")
+        self.state.lock().expect("no thread panics with the lock held")
     }
 
     fn run(&self) {

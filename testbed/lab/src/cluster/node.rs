@@ -242,7 +242,7 @@ impl Node {
         match status {
             Some(status) if !status.success() => Ok(printed),
             other => Err(Error::Unmet(format!(
-                "node {} was to end by itself and did not: {other:?}\n{printed}",
+                "node {} should have exited but did not: {other:?}\n{printed}",
                 self.id
             ))),
         }

@@ -245,7 +245,7 @@ impl RelayInner {
         octets: &[u8],
     ) {
         let Ok(packet) = Packet::parse(octets) else {
-            let line = format!("what is no packet from {from}");
+            let line = format!("malformed packet from {from}");
             return self.log(&mut self.lock(), &line);
         };
         let known = upstream

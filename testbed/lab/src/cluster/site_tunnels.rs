@@ -98,7 +98,7 @@ impl RemoteLns {
             if Instant::now() > deadline {
                 let log = self.node.daemon.tail();
                 return Err(Error::Unmet(format!(
-                    "{} of {SITE_COUNT} lines are up\n{log}",
+                    "{} of {SITE_COUNT} site-to-site tunnels are up\n{log}",
                     ids.len()
                 )));
             }

@@ -350,7 +350,7 @@ impl ChaosLab {
     /// Returns the nodes' initial binary and the one to upgrade to.
     pub fn programs(&self) -> Result<[PathBuf; 2]> {
         let next = self.next_program.clone();
-        let next = next.ok_or_else(|| Error::Unmet("there is no program of a later release".into()))?;
+        let next = next.ok_or_else(|| Error::Unmet("there is no binary of a later release".into()))?;
         Ok([self.common.program.clone(), next])
     }
 

@@ -203,7 +203,7 @@ impl Simulator {
             matches!(event, Event::Checked(_))
         })? {
             Event::Checked(checked) => Ok(checked),
-            other => unreachable!("only that was waited for, not {other:?}"),
+            other => unreachable!("unexpected event: {other:?}"),
         }
     }
 

@@ -111,7 +111,7 @@ impl TinyLns {
     }
 
     fn handle_message(&mut self, local: TunnelId, session: Option<SessionId>, body: &[u8]) {
-        match Message::decode(body, &Context::default()).expect("a sound message") {
+        match Message::decode(body, &Context::default()).expect("a valid message") {
             Message::Icrq(icrq) => {
                 self.next_address += 1;
                 let address = Ipv4Addr::from(u32::from(ADDRESS) + self.next_address);

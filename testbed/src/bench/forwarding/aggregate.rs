@@ -141,7 +141,7 @@ fn phases(bed: &mut ClusterTopology, traffic: &Traffic) -> Result<Vec<Row>> {
                 .map(drop)
         })
     };
-    phase("a node is cut off", RATE / 2, &mut || {
+    phase("a node is partitioned", RATE / 2, &mut || {
         partition(bed, "add")?;
         // The partitioned node withdraws its routes once it detects the partition.
         thread::sleep(Duration::from_millis(300) + REROUTING);

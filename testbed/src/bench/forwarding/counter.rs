@@ -57,7 +57,7 @@ impl Counter {
 
     pub fn read(&self) -> Result<RxCounts> {
         let mut text = String::new();
-        let mut file = self.file.lock().expect("nobody panics with it");
+        let mut file = self.file.lock().expect("no thread panics with the lock held");
         file.rewind()
             .and_then(|()| file.read_to_string(&mut text))
             .map_err(|source| Error::io("/proc/net/dev", source))?;

@@ -129,7 +129,7 @@ pub fn measure_kernel_routing(
 fn readings(turned: &LoopResult) -> Result<Vec<Reading>> {
     expect_that(turned.strange == 0, || {
         format!(
-            "{} of {} packets came out as those of others",
+            "{} of {} packets were delivered to the wrong session",
             turned.strange, turned.forwarded
         )
     })?;

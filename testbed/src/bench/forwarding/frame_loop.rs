@@ -141,7 +141,7 @@ fn last_state(wheel: &Program) -> Result<State> {
 
 /// Injects the frames into the loop from the server's namespace.
 fn inject_frames(server: &Namespace, load: &LoopLoad<'_>) -> Result<()> {
-    let io = |source| Error::io("the frames of the wheel", source);
+    let io = |source| Error::io("the looping frames", source);
     let mut to = match load.direction {
         Direction::Up => SINK,
         Direction::Down => lac_address(0),

@@ -236,7 +236,7 @@ fn messages(
     // The count must be a multiple of both the cycle length and the batch size.
     let cycles = (1..)
         .find(|cycles| cycle * cycles >= MIN_PREPARED_DATAGRAMS && (cycle * cycles).is_multiple_of(together));
-    let count = cycle * cycles.expect("a train's length of cycles is a whole number of trains");
+    let count = cycle * cycles.expect("the cycles fill a whole number of batches");
     let train = |first: usize| {
         let parts = (first..first + together).map(single);
         parts.reduce(|mut train, part| {

@@ -215,7 +215,7 @@ fn expect_exact(path: &udp::LoadPath<'_>) -> Result<()> {
         if (sent.payload..=sent.payload + STRAY_BYTES).contains(&counted) {
             return Ok(());
         }
-        found = format!("sent {} octets at leisure, counted {counted}", sent.payload);
+        found = format!("sent {} bytes at a low rate, counted {counted}", sent.payload);
     }
     Err(Error::unmet(found))
 }

@@ -180,7 +180,7 @@ mod tests {
             }
             std::thread::sleep(Duration::from_millis(2));
         }
-        panic!("nobody got {datagram:02x?}");
+        panic!("no socket received {datagram:02x?}");
     }
 
     fn framed(header: &[u8], ppp: &[u8], packet: &[u8]) -> Vec<u8> {

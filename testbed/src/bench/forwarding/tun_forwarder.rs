@@ -98,7 +98,7 @@ impl TunForwarder {
             .threads
             .swap_remove(position)
             .join()
-            .expect("a pump does not panic");
+            .expect("a forwarding thread does not panic");
         outcome.map_err(|source| Error::io("the pump", source))
     }
 }

@@ -100,7 +100,7 @@ impl Run {
                 return Ok(report);
             }
             if begun.elapsed() > STEP_TIMEOUT {
-                return Err(format!("not all calls got in: {report:?}").into());
+                return Err(format!("not all calls came up: {report:?}").into());
             }
         }
     }

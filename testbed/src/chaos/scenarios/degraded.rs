@@ -31,11 +31,11 @@ pub fn core_link(stage: &mut ChaosFixture) -> Result<()> {
     stage.outage(&what, FAULT_DURATION, |bed| bed.set_router_link(2, victim, false))?;
     let cut = member(&stage.bed, victim)?;
     if !cut.no_way_to_core || cut.no_way_to_lacs || cut.groups > 0 {
-        stage.violation(format!("without a way to the core: {cut:?}"));
+        stage.violation(format!("without a route to the core: {cut:?}"));
     }
     let said = stage.bed.node(victim)?.unready_reason()?;
     if !said.contains("no route to the core") {
-        stage.violation(format!("without a way to the core /ready says: {said:?}"));
+        stage.violation(format!("without a route to the core, /ready returns: {said:?}"));
     }
     expect_not_next_hop(stage, 1, victim)?;
     stage.measure_event(|bed| bed.set_router_link(2, victim, true))?;
@@ -49,13 +49,13 @@ fn without_core_router(stage: &mut ChaosFixture) -> Result<()> {
     stage.measure_event_for(ROUTER_DOWNTIME, |bed| bed.kill_router(2))?;
     let view = stage.bed.cluster_view()?;
     if !view.nodes.iter().all(|member| member.no_way_to_core) {
-        stage.violation(format!("all nodes are without a way to the core: {view:?}"));
+        stage.violation(format!("all nodes are without a route to the core: {view:?}"));
     }
     expect_why_blames_provider(stage)?;
     let announcing = stage.bed.router(1).nodes_for(&ANYCAST.to_string())?;
     if announcing.len() < before.len() {
         stage.violation(format!(
-            "no node has a way to the core, and only {announcing:?} announce the address"
+            "no node has a route to the core, and only {announcing:?} announce the address"
         ));
     }
     stage.measure_event(|bed| bed.resume_router(2))?;
@@ -63,7 +63,7 @@ fn without_core_router(stage: &mut ChaosFixture) -> Result<()> {
     let after = groups_by_node(&stage.bed)?;
     if after != before {
         stage.violation(format!(
-            "no node had a way to the core, and groups moved: {before:?}, then {after:?}"
+            "no node had a route to the core, and groups moved: {before:?}, then {after:?}"
         ));
     }
     Ok(())
@@ -73,7 +73,7 @@ fn without_core_router(stage: &mut ChaosFixture) -> Result<()> {
 fn expect_why_blames_provider(stage: &mut ChaosFixture) -> Result<()> {
     let sessions = stage.bed.node(1)?.sessions()?;
     let address = sessions.iter().find_map(|session| session.address.clone());
-    let address = address.ok_or_else(|| Error::Unmet("nobody is online".to_owned()))?;
+    let address = address.ok_or_else(|| Error::Unmet("no subscriber is online".to_owned()))?;
     for node in 1..=3 {
         let said = stage.bed.node(node)?.run_cli(&["why", &address.to_string()])?;
         let (fault, notes) = (&said["fault"], said["notes"].to_string());
@@ -81,7 +81,7 @@ fn expect_why_blames_provider(stage: &mut ChaosFixture) -> Result<()> {
             || !notes.contains("no route to the core")
         {
             stage.violation(format!(
-                "without a way to the core node {node} says of {address}: {fault}, {notes}"
+                "without a route to the core, node {node} reports for {address}: {fault}, {notes}"
             ));
         }
     }
@@ -105,7 +105,7 @@ fn restarted_without_lacs(stage: &mut ChaosFixture, victim: u8, batch: u8) -> Re
         bed.node(victim)?.kill()?;
         bed.node(victim)?.start()
     })?;
-    expect_degraded_without_groups(stage, victim, "restarted without a way to the LACs")?;
+    expect_degraded_without_groups(stage, victim, "restarted without a route to the LACs")?;
     let id = victim.to_string();
     let answer = stage.bed.node(victim)?.run_cli(&["cluster", "undrain", &id]);
     let answer = match answer {
@@ -115,7 +115,7 @@ fn restarted_without_lacs(stage: &mut ChaosFixture, victim: u8, batch: u8) -> Re
     stage.note(format!("told to take groups: {answer}"));
     let what = format!("node {victim} without its link to the LACs");
     stage.outage(&what, BEYOND_LAC_TIMEOUT, |_| Ok(()))?;
-    expect_degraded_without_groups(stage, victim, "told to take groups without a way to the LACs")?;
+    expect_degraded_without_groups(stage, victim, "told to take groups without a route to the LACs")?;
     stage.measure_event(|bed| bed.set_router_link(1, victim, true))?;
     let noticed = newcomers.check_and_close()?;
     stage.note(format!("{} new LACs have a session", noticed.up));

@@ -52,7 +52,7 @@ pub fn renew_and_rebind(stage: &mut ChaosFixture) -> Result<()> {
 
     let first = owner(stage, line)?;
     stage.measure_event(|bed| bed.node(first)?.kill())?;
-    expect_addresses(stage, line, prefix, "after the first death")?;
+    expect_addresses(stage, line, prefix, "after the first kill")?;
     let guest = stage.real_client()?.guest();
     let replies = count(guest, REPLY);
     advance_clock(guest, PAST_T1)?;
@@ -135,7 +135,7 @@ fn delegated(stage: &ChaosFixture, line: ClientAddresses) -> Result<Ipv6Net> {
         [one] => one.parse().ok(),
         _ => None,
     };
-    one.ok_or_else(|| Error::Unmet(format!("the nodes do not know one prefix: {all:?}")))
+    one.ok_or_else(|| Error::Unmet(format!("the nodes do not agree on one prefix: {all:?}")))
 }
 
 /// Whether `session` is the client's current session. An abandoned earlier session may still exist.
@@ -157,7 +157,7 @@ fn owner(stage: &ChaosFixture, line: ClientAddresses) -> Result<u8> {
             return Ok(node.id);
         }
     }
-    Err(Error::Unmet("nobody owns the real client's session".into()))
+    Err(Error::Unmet("no node owns the real client's session".into()))
 }
 
 /// Advances the client's clock, and sends a non-DHCPv6 datagram that wakes dhcp6c so that it checks its
@@ -179,7 +179,10 @@ fn wait_for(guest: &Guest, words: &str, times: usize) -> Result<()> {
     let deadline = Instant::now() + TIMEOUT;
     while count(guest, words) < times {
         expect(Instant::now() < deadline, || {
-            format!("not {times} times {words:?} in\n{}", guest.read("dhcp6c.log"))
+            format!(
+                "expected {words:?} {times} times in\n{}",
+                guest.read("dhcp6c.log")
+            )
         })?;
         std::thread::sleep(POLL_INTERVAL);
     }

@@ -108,7 +108,7 @@ fn run_round(stage: &mut ChaosFixture, round: Round) -> Result<()> {
 
 impl Round {
     fn choose(rng: &mut StdRng, nodes: &[u8]) -> Self {
-        let one_of = |rng: &mut StdRng, nodes: &[u8]| *nodes.choose(rng).expect("a bed has nodes");
+        let one_of = |rng: &mut StdRng, nodes: &[u8]| *nodes.choose(rng).expect("a cluster has nodes");
         let node = one_of(rng, nodes);
         let failure = *ALL.choose(rng).expect("there are some");
         // Involve a second node only if a majority remains without both.
@@ -150,10 +150,14 @@ impl fmt::Display for Round {
         let node = self.node;
         match self.failure {
             Failure::Link(router) => write!(f, "node {node} loses its link to router {router}"),
-            Failure::Deaf(router, dropped) => write!(f, "node {node} hears {dropped} of router {router}"),
-            Failure::Mute(router, dropped) => write!(f, "router {router} hears {dropped} of node {node}"),
-            Failure::DeafToMembers => write!(f, "node {node} hears no other node"),
-            Failure::MuteToMembers => write!(f, "no other node hears node {node}"),
+            Failure::Deaf(router, dropped) => {
+                write!(f, "node {node} receives {dropped} from router {router}")
+            }
+            Failure::Mute(router, dropped) => {
+                write!(f, "router {router} receives {dropped} from node {node}")
+            }
+            Failure::DeafToMembers => write!(f, "node {node} receives nothing from the other nodes"),
+            Failure::MuteToMembers => write!(f, "the other nodes receive nothing from node {node}"),
             Failure::WithoutUdp => write!(f, "no UDP between node {node} and the others"),
         }?;
         match self.killed {

@@ -96,7 +96,7 @@ pub fn without_udp(stage: &mut ChaosFixture) -> Result<()> {
         .iter()
         .any(|warning| warning.starts_with("no UDP arrives"))
     {
-        stage.violation(format!("cluster status does not say so: {warnings:?}"));
+        stage.violation(format!("cluster status lacks the expected warning: {warnings:?}"));
     }
     stage.measure_event(|bed| {
         bed.mesh.heal();
@@ -134,14 +134,14 @@ pub fn no_route_to_lacs(stage: &mut ChaosFixture) -> Result<()> {
     stage.measure_event_for(ALL_NO_ROUTE_DURATION, set_lac_routes(&all, false))?;
     let view = stage.bed.cluster_view()?;
     if !view.nodes.iter().all(|member| member.no_way_to_lacs) {
-        stage.violation(format!("all nodes are without a way to the LACs: {view:?}"));
+        stage.violation(format!("all nodes are without a route to the LACs: {view:?}"));
     }
     stage.measure_event(set_lac_routes(&all, true))?;
     stage.restore()?;
     let after = groups_by_node(&stage.bed)?;
     if after != before {
         stage.violation(format!(
-            "nobody had a way to the LACs, and groups moved: {before:?}, then {after:?}"
+            "no node had a route to the LACs, and groups moved: {before:?}, then {after:?}"
         ));
     }
     Ok(())
@@ -153,7 +153,7 @@ fn without_lac_route(stage: &mut ChaosFixture, victim: u8, time: Duration) -> Re
     stage.measure_event_for(time, set_lac_routes(&[victim], false))?;
     let without = member(&stage.bed, victim)?;
     if !without.no_way_to_lacs || without.groups > 0 {
-        stage.violation(format!("without a way to the LACs: {without:?}"));
+        stage.violation(format!("without a route to the LACs: {without:?}"));
     }
     stage.measure_event(set_lac_routes(&[victim], true))?;
     let deadline = Instant::now() + REACHABILITY_TIMEOUT;
@@ -162,7 +162,9 @@ fn without_lac_route(stage: &mut ChaosFixture, victim: u8, time: Duration) -> Re
     }
     let back = member(&stage.bed, victim)?;
     if back.no_way_to_lacs || back.groups > 0 {
-        stage.violation(format!("with its way back, and no order given: {back:?}"));
+        stage.violation(format!(
+            "with its route restored, and without an operator command: {back:?}"
+        ));
     }
     stage.restore()?;
     stage.measure_event(|bed| move_groups(bed, "undrain", victim, |groups| groups > 0))?;

@@ -154,7 +154,7 @@ fn wait_until(
     while !holds(stage)? {
         if Instant::now() > deadline {
             return Err(Error::Unmet(format!(
-                "{what}: waited for in vain for {} s",
+                "{what}: timed out after {} s",
                 WAIT_TIMEOUT.as_secs()
             )));
         }

@@ -48,7 +48,7 @@ pub fn together(stage: &mut ChaosFixture) -> Result<()> {
     })?;
     away.sort();
     if away.windows(2).any(|two| two[1].0 < two[0].1) {
-        stage.violation("two nodes were away at once".into());
+        stage.violation("two nodes were down at once".into());
     }
     stage.measure_event_under_load(CALL_RATE, |bed| {
         let deadline = Instant::now() + HANDOVER_TIMEOUT;
@@ -155,7 +155,7 @@ pub(super) fn move_groups(
 pub fn power(stage: &mut ChaosFixture) -> Result<()> {
     let dark = MAX_BLACKOUT.mul_f64(stage.rng.random_range(0.2..1.0));
     let sabotage = stage.setting.sabotage;
-    stage.note(format!("dark for {:.1} s", dark.as_secs_f64()));
+    stage.note(format!("down for {:.1} s", dark.as_secs_f64()));
     stage.measure_event(|bed| {
         // Send all signals first, so that no node sees another one die.
         for node in bed.nodes.values() {

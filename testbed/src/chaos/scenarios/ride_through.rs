@@ -145,7 +145,7 @@ fn restart(bed: &mut ChaosLab) -> Result<()> {
 fn begin(stage: &mut ChaosFixture, fault: fn(&mut ChaosLab) -> Result<()>) -> Result<u8> {
     stage.simulator.request(&Command::Mark)?;
     fault(&mut stage.bed)?;
-    let survivor = *stage.bed.nodes.keys().last().expect("a bed has nodes");
+    let survivor = *stage.bed.nodes.keys().last().expect("a cluster has nodes");
     wait_for_problem(stage, survivor, "riding_through")?;
     let address = stage.simulator.sessions()?[0]
         .address

@@ -160,7 +160,7 @@ pub fn high_latency(stage: &mut ChaosFixture) -> Result<()> {
 /// Checks that a node warns when its watch process is missing. The scenario `frozen` tests that process's
 /// function.
 pub fn without_watch_process(stage: &mut ChaosFixture) -> Result<()> {
-    let first = *stage.bed.nodes.keys().next().expect("a bed has nodes");
+    let first = *stage.bed.nodes.keys().next().expect("a cluster has nodes");
     for runs in [false, true] {
         stage.measure_event(|bed| bed.node(first)?.set_watch(runs))?;
         let is_right = |view: &ClusterView| warns(view, "no watch process") != runs;
@@ -226,7 +226,7 @@ fn while_throttled(
 /// Rebalances the cluster, so that every node owns groups.
 fn rebalance(stage: &mut ChaosFixture) -> Result<()> {
     wait_for(stage, "all nodes to be healthy", is_healthy)?;
-    let node = stage.bed.nodes.values().next().expect("a bed has nodes");
+    let node = stage.bed.nodes.values().next().expect("a cluster has nodes");
     node.run_cli(&["cluster", "rebalance"]).map(drop)
 }
 

@@ -21,7 +21,7 @@ pub fn routed_network(stage: &mut ChaosFixture) -> Result<()> {
     client.add_lan_host(HOST)?;
     expect(address == ADDRESS, || format!("the site was given {address}"))?;
     // The router sends the site's traffic only to the session's owner, but every node has a route for it.
-    let owner = wait_for(stage, "one node for the site", |hops| hops.len() == 1)?[0];
+    let owner = wait_for(stage, "one node to announce the site", |hops| hops.len() == 1)?[0];
     for node in stage.bed.nodes.values() {
         for network in NETWORKS {
             let routes = node.kernel_routes(network)?;
@@ -35,13 +35,13 @@ pub fn routed_network(stage: &mut ChaosFixture) -> Result<()> {
 
     // The other nodes forward the traffic while the owner's core link is down.
     stage.bed.set_router_link(2, owner, false)?;
-    wait_for(stage, "the other nodes for the site", |hops| {
+    wait_for(stage, "the other nodes to announce the site", |hops| {
         hops.len() == 2 && !hops.contains(&owner)
     })?;
     stage.real_client()?.ping_from(HOST)?;
     stage.bed.set_router_link(2, owner, true)?;
     stage.bed.wait_routes()?;
-    wait_for(stage, "the owner for the site", |hops| hops == [owner])?;
+    wait_for(stage, "the owner to announce the site", |hops| hops == [owner])?;
 
     stage.measure_event(|bed| bed.node(owner)?.kill())?;
     stage.real_client()?.ping_from(HOST)?;
@@ -51,7 +51,7 @@ pub fn routed_network(stage: &mut ChaosFixture) -> Result<()> {
 
     check_fixed_blocks(stage)?;
     stage.real_client()?.hang_up()?;
-    wait_for(stage, "nobody for the site", <[u8]>::is_empty)?;
+    wait_for(stage, "all nodes to withdraw the site", <[u8]>::is_empty)?;
     for node in stage.bed.nodes.values() {
         for network in NETWORKS {
             let routes = node.kernel_routes(network)?;
@@ -69,14 +69,19 @@ fn check_fixed_blocks(stage: &ChaosFixture) -> Result<()> {
     let section = format!("\n[login]\nfixed_blocks = {BLOCKS:?}\n");
     let nodes = || stage.bed.nodes.values();
     nodes().try_for_each(|node| node.reconfigure(|text| text + &section))?;
-    wait_for_routes(stage, BLOCKS, "all nodes for the blocks", |hops| {
+    wait_for_routes(stage, BLOCKS, "all nodes to announce the blocks", |hops| {
         hops.len() == nodes().len()
     })?;
     wait_for(stage, "no routes within the blocks", <[u8]>::is_empty)?;
     stage.real_client()?.ping_from(HOST)?;
     nodes().try_for_each(|node| node.reconfigure(|text| text.replace(&section, "")))?;
-    wait_for_routes(stage, BLOCKS, "nobody for the blocks", <[u8]>::is_empty)?;
-    wait_for(stage, "one node for the site", |hops| hops.len() == 1)?;
+    wait_for_routes(
+        stage,
+        BLOCKS,
+        "all nodes to withdraw the blocks",
+        <[u8]>::is_empty,
+    )?;
+    wait_for(stage, "one node to announce the site", |hops| hops.len() == 1)?;
     stage.real_client()?.ping_from(HOST)?;
     Ok(())
 }
@@ -102,7 +107,7 @@ fn wait_for_routes(
         }
         if Instant::now() > deadline {
             return Err(Error::Unmet(format!(
-                "{what} was waited for in vain: {first:?} and {second:?}"
+                "timed out waiting for {what}: {first:?} and {second:?}"
             )));
         }
         std::thread::sleep(POLL_INTERVAL);

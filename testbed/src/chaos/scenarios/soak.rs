@@ -88,7 +88,7 @@ fn episode(stage: &mut ChaosFixture, steps: &[Step]) -> Result<()> {
     }
     restore(stage)?;
     // Otherwise the nodes that have failed would own no tunnels in the next episode.
-    let node = stage.bed.nodes.values().next().expect("a bed has nodes");
+    let node = stage.bed.nodes.values().next().expect("a cluster has nodes");
     retry(|| node.run_cli(&["cluster", "rebalance"]).map_err(Error::unmet))?;
     Ok(())
 }

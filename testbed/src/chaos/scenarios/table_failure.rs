@@ -52,7 +52,7 @@ pub fn panic(stage: &mut ChaosFixture) -> Result<()> {
     stay_frozen(stage, |_| Ok(fatal.dial(1, None).map(drop)?))?;
     let panics = stage.take_panics();
     if panics.len() != stage.bed.nodes.len() {
-        stage.violation(format!("each node was to panic once: {panics:?}"));
+        stage.violation(format!("each node should have panicked once: {panics:?}"));
     }
     let counted = packets(&stage.bed)?;
     restart_all(stage)?;
@@ -88,7 +88,7 @@ fn stay_frozen(stage: &mut ChaosFixture, cause: impl FnOnce(&mut ChaosLab) -> Re
 fn restart_all(stage: &mut ChaosFixture) -> Result<()> {
     let counted = packets(&stage.bed)?;
     stage.outage("one member restarted", BETWEEN_RESTARTS, |bed| {
-        let first = bed.nodes.values_mut().next().expect("a bed has nodes");
+        let first = bed.nodes.values_mut().next().expect("a cluster has nodes");
         stop_in_turn(first)?;
         first.spawn()
     })?;
@@ -142,7 +142,7 @@ fn stop_in_turn(node: &mut Node) -> Result<&mut Node> {
 
 /// The node that is restarted last, and so answers throughout.
 fn last(bed: &ChaosLab) -> &Node {
-    bed.nodes.values().next_back().expect("a bed has nodes")
+    bed.nodes.values().next_back().expect("a cluster has nodes")
 }
 
 fn frozen(bed: &ChaosLab) -> usize {

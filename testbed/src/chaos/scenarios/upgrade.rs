@@ -26,7 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub fn to_next_release(stage: &mut ChaosFixture) -> Result<()> {
     let nodes: Vec<u8> = stage.bed.nodes.keys().copied().collect();
-    let (&first, &last) = nodes.first().zip(nodes.last()).expect("a bed has nodes");
+    let (&first, &last) = nodes.first().zip(nodes.last()).expect("a cluster has nodes");
     let [old, next] = stage.bed.programs()?;
     let version = wait_table_version(&stage.bed, |version| version > 1)?;
     // Upgrade one node and roll it back, which must work before the finalization.
@@ -93,7 +93,7 @@ pub(super) fn expect_downgrade_refused(stage: &mut ChaosFixture, id: u8, needed:
             "node {id} does not say that it lacks version {needed}:\n{said}"
         ));
     }
-    stage.note(format!("node {id} with the old program refuses to start again"));
+    stage.note(format!("node {id} with the old binary refuses to start again"));
     stage.bed.node(id)?.set_program(&next);
     stage.restore()
 }
@@ -106,7 +106,7 @@ fn expect_old_version(stage: &mut ChaosFixture, version: u32, seen: &[(u8, Clust
         }
         if view.rows_of_next_version.is_some_and(|rows| rows > 0) {
             stage.violation(format!(
-                "node {id}: rows with a field that old programs lose: {view:?}"
+                "node {id}: rows with a field that old binaries lose: {view:?}"
             ));
         }
     }
@@ -114,11 +114,16 @@ fn expect_old_version(stage: &mut ChaosFixture, version: u32, seen: &[(u8, Clust
 
 /// Waits until all nodes have the same table version and it satisfies `wanted`.
 pub(super) fn wait_table_version(bed: &ChaosLab, wanted: impl Fn(u32) -> bool) -> Result<u32> {
-    wait(bed, VERSION_TIMEOUT, "one version of the table, risen", |views| {
-        let version = views.first()?.table_version;
-        let same = views.iter().all(|view| view.table_version == version);
-        (same && wanted(version)).then_some(version)
-    })
+    wait(
+        bed,
+        VERSION_TIMEOUT,
+        "the same, higher table version on all nodes",
+        |views| {
+            let version = views.first()?.table_version;
+            let same = views.iter().all(|view| view.table_version == version);
+            (same && wanted(version)).then_some(version)
+        },
+    )
 }
 
 /// Waits until all nodes have the new field in the same number of rows. Only new calls have it, because
@@ -156,7 +161,7 @@ fn wait<T>(
         }
         if Instant::now() > deadline {
             return Err(Error::Unmet(format!(
-                "not within {} s: {what}: {views:?}",
+                "timed out after {} s: {what}: {views:?}",
                 limit.as_secs()
             )));
         }

@@ -147,7 +147,7 @@ fn fuzz_coalescing(input: &[u8]) {
         added -= large.packets;
         let whole: Vec<u8> = large.pieces().flat_map(|place| octets[place].to_vec()).collect();
         if large.single().is_none() {
-            let split = Split::new(&large.header, &whole).expect("what is joined can be taken apart");
+            let split = Split::new(&large.header, &whole).expect("a coalesced packet can be segmented");
             assert_eq!(split.packets(), large.packets);
         }
     }

@@ -95,7 +95,7 @@ impl PendingRequests {
     }
 
     fn record_frame(&mut self, octets: Vec<u8>) {
-        let frame = Frame::parse(&octets).expect("a frame of ours can be read");
+        let frame = Frame::parse(&octets).expect("a frame that the link sent can be parsed");
         let code = frame.information.first();
         match (frame.protocol, code) {
             (protocol::LCP | protocol::IPCP | protocol::IPV6CP, Some(&code::CONFIGURE_REQUEST)) => {

@@ -29,8 +29,8 @@ pub(super) fn snapshot_round_trip(table: &Table) -> Table {
     let image = table.image();
     image
         .encode(|part| restore.part(part))
-        .expect("a snapshot of ours can be read");
-    let restored = restore.finish().expect("a snapshot of ours is complete");
+        .expect("a freshly written snapshot can be read");
+    let restored = restore.finish().expect("a freshly written snapshot is complete");
     assert_eq!(restored.digest(), table.digest());
     restored
 }

@@ -177,7 +177,7 @@ impl Process {
                 match (RemoteCommand::decode(&order), EchoAnswered::decode(&order)) {
                     (Some(order), _) => session_commands::execute(&self.runtime.shared, &order),
                     (None, Some(EchoAnswered(ids))) => self.runtime.shared.table.published().signs.note(ids),
-                    (None, None) => panic!("an unknown order: {order:?}"),
+                    (None, None) => panic!("unknown command: {order:?}"),
                 }
             }
             NodeMessage::Tallies(message) => self.on_tallies(NodeId::new(from), &message),

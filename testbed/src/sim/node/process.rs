@@ -130,7 +130,7 @@ impl Process {
             boot,
         };
         let (mut replica, _) = Replica::open_with(config, installed.disk.open(), outbox.clone())
-            .expect("what was synced is what raft was promised to find");
+            .expect("the synced log has everything that Raft expects");
         if setup.bug == Some(Bug::BlockLeasedTwice) {
             replica.leave_addresses_unchecked();
         }

@@ -176,7 +176,7 @@ impl Shard {
                 .insert((*id, image.row.created_ms, image.life), engine.clone());
             assert!(
                 earlier.is_none_or(|earlier| earlier.ptr_eq(&engine)),
-                "two actors of tunnel {id} have the same life"
+                "two actors of tunnel {id} have the same generation"
             );
         }
         match (actor, mail) {

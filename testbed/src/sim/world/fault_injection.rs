@@ -12,7 +12,7 @@ const RECOVERY_TIME: Duration = Duration::from_secs(3);
 
 impl World {
     pub(super) fn start(&mut self, node: u64) {
-        let machine = self.machines.get_mut(&node).expect("a node that there is");
+        let machine = self.machines.get_mut(&node).expect("the node exists");
         if machine.is_dead() && !machine.is_retired() {
             let boot = machine.start(self.now, &self.setup);
             self.gone.remove(&node);
@@ -26,12 +26,12 @@ impl World {
 
     pub(super) fn resume(&mut self, node: u64) {
         self.update_routes(node);
-        let machine = self.machines.get_mut(&node).expect("a node that there is");
+        let machine = self.machines.get_mut(&node).expect("the node exists");
         if machine.is_stopped() {
             let out = machine.resume(self.now);
             self.gone.remove(&node);
             self.send_all(node, out);
-            self.note(&format!("node {node} goes on"));
+            self.note(&format!("node {node} resumes"));
             self.network.shuffle();
         }
     }
@@ -47,7 +47,7 @@ impl World {
     pub(super) fn stop(&mut self, node: u64, lasts: Duration) {
         self.machines
             .get_mut(&node)
-            .expect("a node that there is")
+            .expect("the node exists")
             .stop(self.now);
         self.gone.insert(node, self.now);
         self.agenda
@@ -55,7 +55,7 @@ impl World {
     }
 
     pub(super) fn die(&mut self, node: u64, death: CrashKind, back_after: Duration) {
-        let machine = self.machines.get_mut(&node).expect("a node that there is");
+        let machine = self.machines.get_mut(&node).expect("the node exists");
         if !machine.is_dead() {
             machine.die(self.now, death);
             self.gone.insert(node, self.now);
@@ -133,12 +133,12 @@ impl World {
             Fault::ClockJump { node, ahead } => {
                 self.machines
                     .get_mut(&node)
-                    .expect("a node that there is")
+                    .expect("the node exists")
                     .jump(now, ahead);
             }
             Fault::SetWallClock { node, epoch } => {
                 let machine = self.machines.get_mut(&node);
-                machine.expect("a node that there is").set_wall_clock(epoch);
+                machine.expect("the node exists").set_wall_clock(epoch);
             }
             Fault::Ordered { node, request } => {
                 self.request(node, request);

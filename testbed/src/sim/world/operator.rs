@@ -156,17 +156,14 @@ impl World {
 
     /// Switches a machine off permanently.
     pub(super) fn retire(&mut self, node: u64) {
-        self.machines
-            .get_mut(&node)
-            .expect("a node that there is")
-            .retire();
+        self.machines.get_mut(&node).expect("the node exists").retire();
         self.die(node, CrashKind::Killed, Duration::ZERO);
-        self.note(&format!("node {node} is switched off for good"));
+        self.note(&format!("node {node} is switched off permanently"));
     }
 
     fn at_process<R>(&mut self, node: u64, act: impl FnOnce(&mut Process) -> R) -> Option<R> {
         let now = self.now;
-        let machine = self.machines.get_mut(&node).expect("a node that there is");
+        let machine = self.machines.get_mut(&node).expect("the node exists");
         let (result, out) = machine.run_command(now, act)?;
         self.send_all(node, out);
         Some(result)

@@ -78,7 +78,7 @@ impl World {
             core: if core { Found::Specific } else { Found::Nothing },
             all_routers: lacs && core,
         };
-        let machine = self.machines.get_mut(&node).expect("a node that there is");
+        let machine = self.machines.get_mut(&node).expect("the node exists");
         machine.set_routes(routes);
     }
 

@@ -29,7 +29,7 @@ pub fn stops_match_traffic(program: &Path) -> Result<()> {
         ..settings()
     };
     KeeperFixture::run_scenario(Node::new(&bed, program, settings)?, FEW_SESSIONS, |stage| {
-        wait_for("packets to go the slow way", || {
+        wait_for("packets to take the slow path", || {
             Ok(stage.stream.round_to(SLOW_PATH_TARGET))
         })?;
         stage.without_loss("kill -9 and SIGTERM with RADIUS", |node| {
@@ -47,7 +47,7 @@ pub fn stops_match_traffic(program: &Path) -> Result<()> {
             let billed = COUNTERS.map(|name| stop?.get(name)?.parse().ok());
             expect_that(billed == moved.map(Some), || {
                 format!(
-                    "{} has moved {moved:?}, and his Stop is {stop:?}",
+                    "{} has transferred {moved:?}, but its Stop is {stop:?}",
                     subscriber.address
                 )
             })

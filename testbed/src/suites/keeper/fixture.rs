@@ -69,7 +69,7 @@ pub fn wait_for(what: &str, is_so: impl FnMut() -> Result<bool>) -> Result<()> {
 pub fn wait_within(limit: Duration, what: &str, mut is_so: impl FnMut() -> Result<bool>) -> Result<()> {
     let until = Instant::now() + limit;
     while !is_so()? {
-        expect_that(Instant::now() < until, || format!("waited in vain for {what}"))?;
+        expect_that(Instant::now() < until, || format!("timed out waiting for {what}"))?;
         sleep(Duration::from_millis(20));
     }
     Ok(())
@@ -93,7 +93,7 @@ impl<'a> Node<'a> {
     }
 
     pub fn wait_for_keeper(&self) -> Result<()> {
-        wait_for("two cards and a keeper", || {
+        wait_for("two NICs and a keeper", || {
             let fast = node_api::status(&self.own.socket())
                 .ok()
                 .and_then(|status| status.fast_path);
@@ -135,7 +135,7 @@ impl<'a> Node<'a> {
 
     /// Waits until the keeper, the XDP programs, the TUN interface and the sockets are gone.
     pub fn wait_until_gone(&self) -> Result<()> {
-        wait_for("the end of keeper, programs, TUN and sockets", || {
+        wait_for("the keeper, XDP programs, TUN and sockets to disappear", || {
             let links = self.bed.server.ip("link")?;
             let is_free = self
                 .bed
@@ -218,7 +218,8 @@ impl<'a> KeeperFixture<'a> {
             while !doer.is_finished() {
                 send(stream);
             }
-            doer.join().expect("what fails says so instead of panicking")
+            doer.join()
+                .expect("a failing step returns an error instead of panicking")
         })
     }
 
@@ -245,7 +246,7 @@ impl<'a> KeeperFixture<'a> {
             let counted = counted.get(&(subscriber.ids.peer_tunnel, subscriber.ids.peer_session));
             expect_that(counted == Some(moved), || {
                 format!(
-                    "{} has moved {moved:?}, and the node has counted {counted:?}",
+                    "{} has transferred {moved:?}, and the node has counted {counted:?}",
                     subscriber.address
                 )
             })

@@ -29,7 +29,7 @@ pub fn forwards_after_kill(program: &Path) -> Result<()> {
             })?;
             other.own.kill()?;
             stage.node.own.spawn()?;
-            stage.wait_for_silence("the start of a process that has not followed the cluster")?;
+            stage.wait_for_silence("the start of a process that is not in sync with the cluster")?;
             other.own.spawn()?;
             stage.wait_for_packets()?;
             stage.expect_exact_counters()?;
@@ -62,7 +62,7 @@ pub fn removed(program: &Path) -> Result<()> {
             }
             other.command_with_config("cluster remove 1")?;
             let mut before = None;
-            wait_for("packets to go the slow way", || {
+            wait_for("packets to take the slow path", || {
                 stage.stream.round();
                 let status = node_api::status(&stage.node.own.socket()).map_err(Error::unmet)?;
                 let now = status.fast_path.map(|fast| fast.packets);

@@ -185,7 +185,7 @@ impl fmt::Display for DeliveryCounts {
         } = self;
         write!(
             f,
-            "{arrived} of {sent} packets arrived, {doubled} doubled, {astray} astray"
+            "{arrived} of {sent} packets arrived, {doubled} duplicated, {astray} misdelivered"
         )
     }
 }

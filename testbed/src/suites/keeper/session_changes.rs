@@ -31,7 +31,7 @@ pub fn under_load(program: &Path) -> Result<()> {
     KeeperFixture::run_scenario(Node::new(&bed, program, settings)?, FEW_SESSIONS, |stage| {
         let some = stage.stream.subscribers.iter().take(CHANGED);
         let addresses: Vec<Ipv4Addr> = some.map(|one| one.address).collect();
-        stage.without_loss("new rates by CoA", |node| {
+        stage.without_loss("new rate limits by CoA", |node| {
             let mut orders = RATES
                 .iter()
                 .flat_map(|rate| addresses.iter().map(move |address| (*address, *rate)));
@@ -43,13 +43,13 @@ pub fn under_load(program: &Path) -> Result<()> {
             .filter(|one| one.rate_down_bits_per_second == RATES[1])
             .count();
         expect_that(changed == CHANGED, || {
-            format!("{changed} sessions have their new rate")
+            format!("{changed} sessions have their new rate limit")
         })?;
-        stage.without_loss("a trace of somebody's packets", |node| {
+        stage.without_loss("a packet trace of one subscriber", |node| {
             let shown =
                 node.command_with_config(&format!("trace {} --packets test --for 3s", addresses[0]))?;
             expect_that(shown.contains("UDP"), || {
-                format!("none of his packets came up:\n{shown}")
+                format!("the trace shows none of the subscriber's packets:\n{shown}")
             })
         })?;
         stage.expect_exact_counters()

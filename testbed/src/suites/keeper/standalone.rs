@@ -29,31 +29,31 @@ pub fn restarts(program: &Path, next: &Path, sessions: u32) -> Result<()> {
     KeeperFixture::run_scenario(Node::new(&bed, program, settings())?, sessions, |stage| {
         let refusals = stage.node.unreachables_sent()?;
         // The packet threads count these packets, and no checkpoint includes them yet.
-        wait_for("packets to go the slow way", || {
+        wait_for("packets to take the slow path", || {
             Ok(stage.stream.round_to(SLOW_PATH_TARGET))
         })?;
         stage.without_loss("kill -9", |node| node.own.kill().map(|()| sleep(DOWNTIME)))?;
         expect_that(!stage.stream.round_to(SLOW_PATH_TARGET), || {
-            "the slow way needs no daemon".to_owned()
+            "the slow path forwards without a daemon".to_owned()
         })?;
         let begun = Instant::now();
         stage.without_loss("the next start", |node| node.start())?;
         let start = begun.elapsed();
         expect_that(stage.node.drops("backlog")? > 0, || {
-            "what waited for the process is in no counter".to_owned()
+            "packets that were queued for the daemon are not counted".to_owned()
         })?;
         stage.expect_exact_counters()?;
-        stage.without_loss("kills while it starts", |node| kill_while_starting(node, start))?;
+        stage.without_loss("kills during startup", |node| kill_while_starting(node, start))?;
         stage.without_loss("kill -9 of the keeper", kill_keeper)?;
         stage.without_loss("an upgrade, with more shards and pools", |node| {
             upgrade(node, next)
         })?;
         stage.without_loss("fewer shards and pools", shrink)?;
-        wait_for("packets to go the slow way again", || {
+        wait_for("packets to take the slow path again", || {
             Ok(stage.stream.round_to(SLOW_PATH_TARGET))
         })?;
         expect_that(stage.node.unreachables_sent()? == refusals, || {
-            "somebody was told \"unreachable\"".to_owned()
+            "a sender received ICMP Unreachable".to_owned()
         })?;
         stage.expect_exact_counters()
     })
@@ -141,7 +141,7 @@ pub fn routes_stay_announced(program: &Path) -> Result<()> {
             stage.without_loss("kill -9 behind an anycast address", |node| {
                 node.own.kill().and_then(|()| node.start())
             })?;
-            stage.without_loss("a restart there", |node| {
+            stage.without_loss("a restart behind an anycast address", |node| {
                 node.own.terminate()?;
                 bed.server.ip(&format!(
                     "route add {OTHER_POOL} dev holdfast0 proto 171 table 1701 metric 100"
@@ -155,7 +155,7 @@ pub fn routes_stay_announced(program: &Path) -> Result<()> {
                     .filter(|line| line.starts_with("Deleted") && line.contains("table 1701"));
                 Ok(gone.map(str::to_owned).collect())
             };
-            wait_for("what nobody has to be withdrawn", || {
+            wait_for("stale routes to be withdrawn", || {
                 Ok(withdrawn()?.concat().contains(OTHER_POOL))
             })?;
             let withdrawn = withdrawn()?;
@@ -215,7 +215,7 @@ pub fn resources_are_released(program: &Path) -> Result<()> {
     KeeperFixture::run_scenario(Node::new(&bed, program, settings())?, FEW_SESSIONS, |stage| {
         let refused = stage.node.command("keeper --end");
         expect_that(refused.is_err(), || {
-            "the keeper has let go of a node that runs".to_owned()
+            "the keeper has released a running node".to_owned()
         })?;
         stage.without_loss("SIGTERM", |node| node.own.terminate())?;
         stage.node.command("keeper --end")?;
@@ -229,7 +229,7 @@ pub fn resources_are_released(program: &Path) -> Result<()> {
         stage.node.own.kill()?;
         bed.server.ip("link del holdfast0")?;
         stage.node.start()?;
-        wait_for("packets to go by a new TUN", || {
+        wait_for("packets to go through a new TUN", || {
             Ok(stage.stream.round_to(SLOW_PATH_TARGET))
         })?;
         stage.expect_exact_counters()?;

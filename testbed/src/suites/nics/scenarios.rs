@@ -67,10 +67,12 @@ pub fn standalone(program: &Path) -> Result<()> {
         let node = &mut stage.bed.members[0];
         node.node.terminate()?;
         expect_that(node.programs("")? == 3, || {
-            "a stop has detached the program".to_owned()
+            "a stop has detached the XDP program".to_owned()
         })?;
         node.end_keeper()?;
-        wait_for("the keeper to detach the program", || Ok(node.programs("")? == 0))
+        wait_for("the keeper to detach the XDP program", || {
+            Ok(node.programs("")? == 0)
+        })
     })
 }
 
@@ -148,7 +150,7 @@ impl NicFixture {
         self.expect_pings()?;
         let first = &mut self.bed.members[0];
         expect_that(before > 0 && first.programs("")? == before, || {
-            "a stop has detached the program".to_owned()
+            "a stop has detached the XDP program".to_owned()
         })?;
         first.node.spawn()?;
         wait_for("node 1 to announce its routes", || first.is_announced())?;
@@ -169,7 +171,7 @@ impl NicFixture {
             for member in members {
                 let (id, has_program) = (member.id, member.programs("spare")? > 0);
                 expect_that(!has_program || stepped_aside.contains(&id), || {
-                    format!("node {id} has attached the program without stepping aside")
+                    format!("node {id} has attached the XDP program without withdrawing first")
                 })?;
                 if member.is_announced()? {
                     done += usize::from(has_program && member.groups()? > 0);

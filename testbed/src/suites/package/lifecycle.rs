@@ -72,11 +72,11 @@ pub fn rollback(packages: &[PathBuf]) -> Result<()> {
 fn not_yet_configured(host: &Guest) -> Result<()> {
     let started = host.run("systemctl start holdfast")?;
     expect_that(started.status != 0, || {
-        "it starts without a configuration".to_owned()
+        "the service starts without a configuration".to_owned()
     })?;
     let log = host.check("journalctl --no-pager -u holdfast")?;
     expect_that(log.contains("holdfast init"), || {
-        format!("nobody says what to do:\n{log}")
+        format!("the log does not say what to do:\n{log}")
     })
 }
 
@@ -98,7 +98,7 @@ fn set_up(host: &Guest) -> Result<String> {
     expect_that(
         warnings.contains("\"warnings\":[]")
             || !(warnings.contains("TUN") || warnings.contains("/dev/net/tun")),
-        || format!("not all is well:\n{warnings}"),
+        || format!("unexpected warnings:\n{warnings}"),
     )?;
     host.check("cat /etc/holdfast/holdfast.toml")
 }

@@ -72,12 +72,12 @@ fn upgrade(host: &Guest) -> Result<()> {
     let process = || host.check("systemctl show -P MainPID holdfast");
     let old = process()?;
     install(host, NEXT)?;
-    wait_for(host, "the node to say why it runs on", WAITS)?;
+    wait_for(host, "the node to report why it keeps running", WAITS)?;
     sleep(LONGER_THAN_STOP_TIMEOUT);
-    wait_for(host, "it to say so still", WAITS)?;
+    wait_for(host, "the node to still report that reason", WAITS)?;
     let status = host.check("holdfast cluster status")?;
     expect_that(process()? == old && status.contains("seen by node 1"), || {
-        format!("the node does not run on:\n{status}")
+        format!("the node does not keep running:\n{status}")
     })?;
     start(host, 3)?;
     wait_for_new_binary(host)?;

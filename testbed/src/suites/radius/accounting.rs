@@ -18,15 +18,15 @@ use super::{Test, mock_server as scripted};
 
 pub(super) const TESTS: &[Test] = &[
     Test {
-        name: "freeradius: Start, Interim and Stop with the octets that were sent",
+        name: "freeradius: Start, Interim-Update and Stop report the bytes that were sent",
         run: records_match_traffic,
     },
     Test {
-        name: "freeradius: S-160, dead for a while and the node restarted meanwhile",
+        name: "freeradius: S-160, accounting survives a server outage with a node restart",
         run: stop_survives_server_outage_and_restart,
     },
     Test {
-        name: "a session lasts while the node is down",
+        name: "the session time includes the node's downtime",
         run: session_time_includes_downtime,
     },
 ];

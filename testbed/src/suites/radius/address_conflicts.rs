@@ -20,7 +20,7 @@ use super::fixture::{RadiusFixture, server};
 use super::mock_server::{Request, SECRET, Server};
 
 pub(super) const TESTS: &[Test] = &[Test {
-    name: "nobody notices a neighbour's record",
+    name: "a conflicting RADIUS record does not affect other subscribers",
     run: conflicts_are_isolated,
 }];
 
@@ -53,7 +53,7 @@ fn dial_at_once(program: &Path, seed: u64) -> Result<()> {
         RadiusFixture::open_for_faults(program, "100.64.0.0/27", &server(radius.port, 0, SECRET, ""))?;
     let mut simulator = stage.subscribers(ALL, "%", "secret", Authentication::Pap)?;
     simulator.dial(FIRST, None).map_err(Error::unmet)?;
-    let up = simulator.wait_until("the first ones", TIMEOUT, |report| {
+    let up = simulator.wait_until("the first subscribers", TIMEOUT, |report| {
         report.sessions_open == u64::from(FIRST)
     });
     up.map_err(Error::unmet)?;
@@ -77,13 +77,13 @@ fn dial_at_once(program: &Path, seed: u64) -> Result<()> {
 /// subscribers with valid records are unaffected, and that the tunnel did not restart.
 fn check_sessions(stage: &RadiusFixture, sessions: &[Session]) -> Result<()> {
     let refused = stage.counter("sessions_refused_total")?;
-    stage.expect(refused > 0, || "the table had nothing to refuse".into())?;
+    stage.expect(refused > 0, || "the session table refused no address".into())?;
     let open = |session: &&Session| session.state == SessionState::Open;
     let once = sessions[0].lcp_requests;
     let anew = sessions.iter().filter(open);
     let anew: u32 = anew.map(|session| session.lcp_requests.abs_diff(once)).sum();
     stage.expect(u64::from(anew) <= refused * u64::from(once), || {
-        format!("{anew} began anew for {refused} refusals: {sessions:?}")
+        format!("{anew} sessions restarted for {refused} refusals: {sessions:?}")
     })?;
     // The last ones find the pool empty.
     let came_late = |session: &Session| {
@@ -95,12 +95,10 @@ fn check_sessions(stage: &RadiusFixture, sessions: &[Session]) -> Result<()> {
         .filter(|session| !has_bad_record(session.subscriber));
     let harmed = sound.find(|session| !open(session) && !came_late(session));
     stage.expect(harmed.is_none(), || {
-        format!("a sound record, and yet: {harmed:?}")
+        format!("subscribers with a valid record were affected: {harmed:?}")
     })?;
     let births = stage.counter("tunnel_rebirths_total")?;
-    stage.expect(births == 0, || {
-        format!("the tunnel was born again {births} times")
-    })
+    stage.expect(births == 0, || format!("the tunnel was restarted {births} times"))
 }
 
 fn has_bad_record(number: u32) -> bool {

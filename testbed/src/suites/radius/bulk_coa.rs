@@ -21,13 +21,13 @@ use crate::bench::CpuTime;
 use crate::suites::cargo::run_captured;
 
 pub(super) const TESTS: &[Test] = &[Test {
-    name: "new rates for 2,000 subscribers",
+    name: "CoA sets new rates for 2,000 subscribers",
     run: |program| new_rates(program, 2_000),
 }];
 
 /// Tests that take minutes.
 pub(super) const LONG_TESTS: &[Test] = &[Test {
-    name: "new rates for 50,000 subscribers",
+    name: "CoA sets new rates for 50,000 subscribers",
     run: |program| new_rates(program, 50_000),
 }];
 
@@ -86,7 +86,8 @@ fn send_coa_requests(stage: &RadiusFixture, target: SocketAddr, subscribers: u32
     let ((_, said), called, took) = (said, called?, begun.elapsed().as_secs_f64());
     let used = CpuTime::now(pid)?.since(used);
     println!(
-        "    {subscribers} orders in {took:.1} s, {:.0} a second; {:.1} s of processor time of the node; {called} calls came up meanwhile",
+        "    {subscribers} CoA requests in {took:.1} s, {:.0} per second; {:.1} s of the node's CPU time; \
+         {called} calls came up meanwhile",
         f64::from(subscribers) / took,
         used.user + used.system
     );
@@ -95,7 +96,7 @@ fn send_coa_requests(stage: &RadiusFixture, target: SocketAddr, subscribers: u32
     let accepted = lines.find(|(what, _)| what.trim() == "Accepted");
     let accepted = accepted.and_then(|(_, count)| count.trim().parse().ok());
     stage.expect(accepted == Some(subscribers), || {
-        format!("radclient says of {subscribers} orders: {summary}")
+        format!("radclient's summary of {subscribers} CoA requests: {summary}")
     })
 }
 
@@ -107,7 +108,7 @@ fn check_rates(stage: &RadiusFixture) -> Result<()> {
     };
     let sessions = sessions(stage)?;
     let wrong = sessions.iter().find(|session| !has_its_own(session));
-    stage.expect(wrong.is_none(), || format!("not its rates: {wrong:?}"))
+    stage.expect(wrong.is_none(), || format!("wrong rate limits: {wrong:?}"))
 }
 
 /// Checks that no session was lost, that the new rate limit is enforced, and that an unrelated subscriber is
@@ -134,7 +135,7 @@ fn check_traffic(stage: &RadiusFixture, lines: &mut Simulator, neighbour: &mut S
         stage.expect(disturbed == 0, || format!("sessions were disturbed: {report:?}"))?;
     }
     println!(
-        "    {} of his {} pings were answered meanwhile, and the longest time without an answer was {} ms",
+        "    {} of another subscriber's {} pings were answered meanwhile; the longest gap was {} ms",
         other.pings_answered, other.pings_sent, other.longest_gap_ms
     );
     Ok(())
@@ -153,7 +154,7 @@ fn connect_subscribers(stage: &RadiusFixture, subscribers: u32) -> Result<Simula
     };
     let mut lines = Simulator::start_thread(&plan).map_err(Error::unmet)?;
     lines.dial(subscribers, Some(1_000)).map_err(Error::unmet)?;
-    let up = lines.wait_until("everybody is up", SETUP_TIMEOUT, |report| {
+    let up = lines.wait_until("all sessions are up", SETUP_TIMEOUT, |report| {
         report.sessions_open == u64::from(subscribers)
     });
     up.map_err(Error::unmet)?;
@@ -203,7 +204,7 @@ fn call_meanwhile<T>(stage: &RadiusFixture, ordering: &ScopedJoinHandle<'_, T>) 
     while calls < NEWCOMERS && !ordering.is_finished() {
         let session = dial(&mut newcomers)?;
         stage.expect(session.state == SessionState::Open, || {
-            format!("a new call is hindered: {session:?}")
+            format!("a new call did not come up: {session:?}")
         })?;
         calls += 1;
     }

@@ -15,7 +15,7 @@ use super::fixture::{RadiusFixture, server};
 
 pub(super) const TESTS: &[Test] = &[
     Test {
-        name: "radclient: change, refusals, disconnect",
+        name: "radclient: CoA, refused requests and Disconnect",
         run: radclient_requests,
     },
     Test {
@@ -105,9 +105,7 @@ fn freeradius_originate_coa(program: &Path) -> Result<()> {
         let stage = RadiusFixture::open(program, &sections)?;
         // The request may already have arrived, so the session need not be up any more.
         let (_ada, session) = stage.dial("ada", "secret", Authentication::Pap)?;
-        stage.expect(session.setup_ms.is_some(), || {
-            format!("ada comes in: {session:?}")
-        })?;
+        stage.expect(session.setup_ms.is_some(), || format!("ada logs in: {session:?}"))?;
         let counter = if lines.is_empty() {
             "coa_out_of_window_total"
         } else {

@@ -163,5 +163,5 @@ pub(super) fn dial(simulator: &mut Simulator) -> Result<Session> {
     let mut dialled = sessions.into_iter().rev();
     dialled
         .find(|session| session.state != SessionState::Idle)
-        .ok_or_else(|| Error::unmet("nobody has dialled"))
+        .ok_or_else(|| Error::unmet("no call was placed"))
 }

@@ -16,7 +16,7 @@ pub(super) const TESTS: &[Test] = &[
         run: each_authentication,
     },
     Test {
-        name: "freeradius: reject, challenge, another service",
+        name: "freeradius: Access-Reject, Access-Challenge and an unsupported Service-Type",
         run: refusals,
     },
     Test {
@@ -24,19 +24,19 @@ pub(super) const TESTS: &[Test] = &[
         run: addresses,
     },
     Test {
-        name: "freeradius: what it is told",
+        name: "freeradius: the attributes of the Access-Request",
         run: requests,
     },
     Test {
-        name: "freeradius: local users where they are to count",
+        name: "freeradius: local users apply as configured",
         run: local_users,
     },
     Test {
-        name: "freeradius: as Debian ships it",
+        name: "freeradius: Debian's default configuration",
         run: as_shipped,
     },
     Test {
-        name: "freeradius: by TLS, with the certificates of its own scripts",
+        name: "freeradius: RADIUS over TLS, with certificates from the FreeRADIUS scripts",
         run: by_tls,
     },
 ];

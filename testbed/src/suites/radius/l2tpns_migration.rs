@@ -33,7 +33,7 @@ use holdfast_lab::topology::Veth;
 use super::Test;
 
 pub(super) const TESTS: &[Test] = &[Test {
-    name: "freeradius: l2tpns and Holdfast behind the same LACs, moved one at a time and back",
+    name: "freeradius: migrate LACs from l2tpns to Holdfast one at a time, and back",
     run: migrate_and_roll_back,
 }];
 
@@ -150,7 +150,7 @@ fn expect_undisturbed(lac: &mut Simulator) -> Result<()> {
     let report = lac.report().map_err(Error::unmet)?;
     let state = (report.sessions_open, report.sessions_lost, report.tunnels_lost);
     expect_that(state == (SUBSCRIBERS_PER_LAC.into(), 0, 0), || {
-        format!("the other LAC is left alone: {report:?}")
+        format!("the other LAC is unaffected: {report:?}")
     })
 }
 
@@ -323,7 +323,7 @@ fn expect_address(session: &Session, lac: &str, pool: &str) -> Result<()> {
     };
     expect_that(
         session.state == SessionState::Open && session.address.is_some_and(fits),
-        || format!("an address of {pool}, or his own: {lac} {session:?}"),
+        || format!("an address of {pool}, or the subscriber's fixed address: {lac} {session:?}"),
     )
 }
 

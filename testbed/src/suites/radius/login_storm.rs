@@ -16,7 +16,7 @@ use super::fixture::{RadiusFixture, server};
 use super::mock_server::{Request, SECRET, Server};
 
 pub(super) const TESTS: &[Test] = &[Test {
-    name: "4,000 lines at once, 300 answers a second",
+    name: "4,000 simultaneous logins against a server that answers 300 requests per second",
     run: after_an_outage,
 }];
 
@@ -65,7 +65,8 @@ fn after_an_outage(program: &Path) -> Result<()> {
     let users: BTreeSet<Vec<u8>> = radius.requests().into_iter().collect();
     stage.expect((answers, lost) == (LINES, 0), || {
         format!(
-            "{LINES} lines took {answers} answers to {} requests, and the server was taken for dead {lost} times",
+            "{LINES} lines took {answers} answers to {} requests, and the server was declared dead {lost} \
+             times",
             users.len()
         )
     })

@@ -14,7 +14,7 @@ use super::fixture::{RadiusFixture, dial, server};
 use super::mock_server::{Reply, Request, SECRET, Server};
 
 pub(super) const TESTS: &[Test] = &[Test {
-    name: "a redial gets in at once, and nobody else in the place of who is there",
+    name: "a redial logs in at once, but another caller cannot displace a live session",
     run: redial,
 }];
 
@@ -70,6 +70,6 @@ fn redial(program: &Path) -> Result<()> {
     stage.expect(reason.contains("already logged in"), || format!("{there:?}"))?;
     let sessions = ada.sessions().map_err(Error::unmet)?;
     stage.expect(sessions[0].state == SessionState::Open, || {
-        format!("who is there stays: {sessions:?}")
+        format!("the live session stays up: {sessions:?}")
     })
 }

@@ -157,6 +157,6 @@ fn is_reached_from_the_host(lab: &Lab, image: &Image, guest: &Guest, subscriber:
     }
     guest.finish(page, TIMEOUT)?;
     expect_that(heard.as_ref().is_ok_and(|heard| heard.contains(BANNER)), || {
-        format!("a service of the subscriber's, asked from the LNS: {heard:?}")
+        format!("connection from the LNS to a service of the subscriber: {heard:?}")
     })
 }

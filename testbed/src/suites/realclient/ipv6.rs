@@ -43,7 +43,7 @@ pub fn advertised(image: &Image) -> Result<()> {
     let (client, _) = connect(&guest, &server, &dialup("alice"))?;
     let (interface, lns) = with_daemon_log(&server, client.wait_ipv6_up())?;
     expect_that(lns.to_string() == "fe80::1", || {
-        format!("the LNS calls itself {lns}")
+        format!("the LNS has the address {lns}")
     })?;
     let address = with_daemon_log(&server, slaac_address(&guest, &interface))?;
     let session = only_session(&server)?;
@@ -56,7 +56,9 @@ pub fn advertised(image: &Image) -> Result<()> {
         image,
         &format!("-6 -c 3 -i 0.2 -W 2 -s 1400 -M do {address}"),
     );
-    expect_that(whole.is_err(), || "1448 octets fitted into a link of 1400".into())?;
+    expect_that(whole.is_err(), || {
+        "1448 bytes passed a link with an MTU of 1400".into()
+    })?;
     with_daemon_log(
         &server,
         ping_from_behind(&lab, image, &format!("-6 -c 3 -i 0.2 -W 2 -s 1400 {address}")).map(drop),
@@ -77,7 +79,7 @@ pub fn delegated(image: &Image) -> Result<()> {
     expect_in(address, session.delegated_prefix.as_deref(), DELEGATED_POOL)?;
     let told = with_daemon_log(&server, dns_servers(&guest))?;
     expect_that(told.iter().any(|server| server.to_string() == DNS6), || {
-        format!("the client was told of {told:?}")
+        format!("the client received {told:?}")
     })?;
     with_daemon_log(&server, ping_both_ways(&lab, image, &guest, address))?;
     client.expect_undisturbed()
@@ -142,7 +144,7 @@ pub fn kill(image: &Image) -> Result<()> {
     let again = with_daemon_log(&server, lan_address(&guest))?;
     expect_that(again == lan, || format!("{lan} before, {again} now"))?;
     expect_that(client.configure_requests() == requests, || {
-        format!("the link was negotiated anew\n{}", client.logs())
+        format!("the link was renegotiated\n{}", client.logs())
     })?;
     client.expect_undisturbed()
 }
@@ -162,9 +164,7 @@ fn expect_in(address: Ipv6Addr, prefix: Option<&str>, pool: &str) -> Result<()> 
         .and_then(net)
         .zip(net(pool))
         .is_some_and(|(prefix, pool)| prefix.contains(&address) && pool.contains(&prefix));
-    expect_that(right, || {
-        format!("{address}, {prefix:?} and {pool} do not go together")
-    })
+    expect_that(right, || format!("{address}, {prefix:?} and {pool} do not match"))
 }
 
 /// Returns the address that the guest derived from a Router Advertisement.

@@ -76,7 +76,7 @@ fn survives(image: &Image, ping: &str, stop: impl Fn(&mut Server) -> Result<()>)
     expect_same_session(&resumed, &new)?;
     let moved = new.rx_packets > resumed.rx_packets && new.tx_packets > resumed.tx_packets;
     expect_that(moved, || {
-        format!("the counters stand still: {resumed:?} and {new:?}")
+        format!("the counters do not increase: {resumed:?} and {new:?}")
     })
 }
 
@@ -130,7 +130,7 @@ fn expect_same_session(old: &SessionInfo, new: &SessionInfo) -> Result<()> {
         .zip(counters(new))
         .any(|(old, new)| new < *old);
     expect_that(!went_back, || {
-        format!("counters went back: {old:?} became {new:?}")
+        format!("counters decreased: {old:?} became {new:?}")
     })
 }
 

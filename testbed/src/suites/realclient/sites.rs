@@ -59,7 +59,7 @@ fn wait_up(server: &Server) -> Result<SiteInfo> {
             _ if Instant::now() > deadline => {
                 let log = server.log();
                 return Err(Error::unmet(format!(
-                    "the line does not come up: {answer}\n{log}"
+                    "the site-to-site tunnel does not come up: {answer}\n{log}"
                 )));
             }
             _ => thread::sleep(Duration::from_millis(100)),
@@ -202,7 +202,7 @@ impl RemoteSite {
             ..node_config::Settings::default()
         };
         NodeUnderTest::start(&current_executable().with_file_name("holdfast"), &settings)
-            .map_err(|error| Error::unmet(format!("the far node: {error}")))
+            .map_err(|error| Error::unmet(format!("the remote node: {error}")))
     }
 }
 
@@ -218,7 +218,7 @@ pub fn between_two_nodes(image: &Image) -> Result<()> {
     let reach = |server: &Server, node: &NodeUnderTest| {
         let blamed = |error| {
             let log = node.daemon.tail();
-            Error::unmet(format!("{error}\n-- the far node\n{log}"))
+            Error::unmet(format!("{error}\n-- the remote node\n{log}"))
         };
         let pings = "-c 3 -i 0.2 -W 2";
         for to in [
@@ -240,7 +240,7 @@ pub fn between_two_nodes(image: &Image) -> Result<()> {
     thread::sleep(Duration::from_secs(2));
     server.resume()?;
     reach(&server, &node)?;
-    let failed = |error: holdfast_lab::daemon::Error| Error::unmet(format!("the far node: {error}"));
+    let failed = |error: holdfast_lab::daemon::Error| Error::unmet(format!("the remote node: {error}"));
     node.daemon.kill().map_err(failed)?;
     thread::sleep(Duration::from_secs(2));
     node.daemon.start().map_err(failed)?;
@@ -249,7 +249,7 @@ pub fn between_two_nodes(image: &Image) -> Result<()> {
     let after = wait_up(&server)?;
     let ids = |site: &SiteInfo| (site.tunnel_id, site.session_id, site.address.clone());
     expect_that(ids(&after) == ids(&before), || {
-        format!("it was dialled anew: {before:?}, {after:?}\n{}", server.log())
+        format!("the site was redialled: {before:?}, {after:?}\n{}", server.log())
     })?;
     let log = node.daemon.printed().unwrap_or_default();
     expect_that(log.matches("subscriber online").count() == 1, || log.clone())

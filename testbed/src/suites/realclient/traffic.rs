@@ -137,7 +137,7 @@ fn large_pings(image: &Image, mru: u16) -> Result<()> {
     match down(format!("-M do -s {}", fitting + 1)) {
         Err(Error::Command { output, .. }) => expect_that(output.contains(&format!("mtu = {mru}")), || {
             format!(
-                "a packet of {} octets with DF should be answered with mtu = {mru}:\n{output}",
+                "a packet of {} bytes with DF should be answered with mtu = {mru}:\n{output}",
                 mru + 1
             )
         })?,

@@ -40,7 +40,7 @@ pub fn toggled_by_coa(image: &Image) -> Result<()> {
     with_daemon_log(&server, ping_host_behind(&guest))?;
     let page = http_get(&guest)?;
     expect_that(!page.contains("Location"), || {
-        format!("let out, and still sent away: {page}")
+        format!("still redirected after leaving the walled garden: {page}")
     })?;
     set_filter_by_coa(&lab, "garden")?;
     with_daemon_log(&server, expect_inside(&lab, &guest))?;

@@ -19,7 +19,7 @@ impl World {
         let row = self
             .table()
             .tunnel(tunnel)
-            .expect("a tunnel that speaks is in the table")
+            .expect("a tunnel that sends is in the table")
             .row();
         let reached = |number: u16, limit: u32| (limit as u16).wrapping_sub(number) < 0x8000;
         assert!(

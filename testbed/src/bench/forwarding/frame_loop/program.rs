@@ -42,7 +42,7 @@ impl Program {
     /// Loads the program into the kernel. It runs for `limit` after its first frame.
     pub fn load(load: &LoopLoad<'_>, sessions: &[[u8; SESSION_ENTRY_LEN]], limit: Duration) -> Result<Self> {
         expect_that((1..=SESSIONS_MAX).contains(&sessions.len()), || {
-            format!("{} sessions for a wheel", sessions.len())
+            format!("{} sessions for a frame loop", sessions.len())
         })?;
         let (count, octets) = (sessions.len() as u32, u32::from(load.octets));
         let (tunnelled, limit) = (u32::from(load.is_tunnelled()), limit.as_nanos() as u64);
@@ -94,7 +94,7 @@ impl Program {
 }
 
 fn bpf_error(error: impl std::error::Error) -> Error {
-    let mut text = format!("the wheel: {error}");
+    let mut text = format!("the frame loop: {error}");
     let mut source = error.source();
     while let Some(cause) = source {
         text = format!("{text}: {cause}");
@@ -130,7 +130,7 @@ mod tests {
         let ids = CallIds {
             peer_tunnel: 0x0102,
             peer_session: session,
-            ..member(1).ids.expect("he has a session")
+            ..member(1).ids.expect("the subscriber has a session")
         };
         let inner = udp(SINK, SINK, 0, 64, &named.to_ne_bytes());
         let outer = udp(SERVER, lac_address(1), 0, 0, &data_message(&ids, &inner));

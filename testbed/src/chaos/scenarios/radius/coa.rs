@@ -66,7 +66,7 @@ pub fn coa_and_disconnect(stage: &mut ChaosFixture) -> Result<()> {
     for _ in 0..KILLS_AFTER_DISCONNECT {
         owner_dies_after_disconnect(stage)?;
     }
-    check_accounting(stage, "after the orders")
+    check_accounting(stage, "after the CoA and Disconnect requests")
 }
 
 /// Sends a valid CoA, an unsupported CoA and a Disconnect request to `node`, and checks the replies and the
@@ -86,7 +86,7 @@ fn check_requests_at(stage: &mut ChaosFixture, node: u8) -> Result<()> {
     let is_online = |found: &SessionInfo| found.user == *user && found.state == "open";
     if stage.bed.nodes[&node].sessions()?.iter().any(is_online) {
         stage.violation(format!(
-            "{user} was disconnected at node {node}, which still has him online"
+            "{user} was disconnected at node {node}, which still has the session"
         ));
     }
     let stop = wait_for_stop(stage, &session)?;
@@ -258,7 +258,7 @@ fn owner_of(stage: &ChaosFixture, user: &str) -> Result<u8> {
             return Ok(node.id);
         }
     }
-    Err(Error::Unmet(format!("nobody owns the session of {user}")))
+    Err(Error::Unmet(format!("no node owns the session of {user}")))
 }
 
 /// Returns the open, non-permanent sessions that `node` owns.

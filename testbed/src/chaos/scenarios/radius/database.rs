@@ -51,7 +51,7 @@ pub fn failovers(stage: &mut ChaosFixture) -> Result<()> {
         while self::stops(stage)? < stops + usize::from(SUBSCRIBERS) {
             if Instant::now() > deadline {
                 return Err(Error::Unmet(format!(
-                    "the Stops of all who were in when node {node} died"
+                    "the Stops of all sessions that were online when node {node} died"
                 )));
             }
             std::thread::sleep(POLL_INTERVAL * 10);
@@ -60,7 +60,7 @@ pub fn failovers(stage: &mut ChaosFixture) -> Result<()> {
         // for them.
         stage.restore()?;
         std::thread::sleep(LEASE_RELEASE_DELAY);
-        expect_all_log_in(stage, &mut lines, &format!("after the death of node {node}"))?;
+        expect_all_log_in(stage, &mut lines, &format!("after node {node} was killed"))?;
     }
     // Both the stale sessions, which still count for Simultaneous-Use, and the new calls are spread over all
     // nodes.
@@ -108,14 +108,16 @@ fn expect_all_log_in(stage: &mut ChaosFixture, lines: &mut Simulator, when: &str
     let refused: Vec<_> = refused.collect();
     if let Some(first) = refused.first() {
         stage.violation(format!(
-            "{when}: {} of {SUBSCRIBERS} are not let in: {first:?}",
+            "{when}: {} of {SUBSCRIBERS} cannot log in: {first:?}",
             refused.len()
         ));
     }
     let has: BTreeSet<_> = sessions.iter().filter_map(|session| session.address).collect();
     let are_leases = has.iter().all(|address| leases().contains(address));
     if refused.is_empty() && !(are_leases && has.len() == sessions.len()) {
-        stage.violation(format!("{when}: not everybody has a lease of his own: {has:?}"));
+        stage.violation(format!(
+            "{when}: not every subscriber has a unique lease: {has:?}"
+        ));
     }
     Ok(())
 }

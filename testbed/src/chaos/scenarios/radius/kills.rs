@@ -22,7 +22,7 @@ pub fn kills(stage: &mut ChaosFixture) -> Result<()> {
     kill_after_accept(stage)?;
     kill_after_authentication(stage)?;
     kill_before_reply(stage, ReplyKind::Start, "right after Start")?;
-    kill_before_reply(stage, ReplyKind::Interim, "amid an interim")?;
+    kill_before_reply(stage, ReplyKind::Interim, "during an Interim-Update")?;
     stage.expect_no_failures()?;
     // End most sessions. Their Stops must cover the interim totals, and online sessions must have no Stop.
     stage.simulator.request(&Command::HangUp {
@@ -78,7 +78,7 @@ fn kill_after_authentication(stage: &mut ChaosFixture) -> Result<()> {
         victim,
         |simulator| Ok(simulator.dial(CALLS_PER_ROUND, None)?),
     );
-    finish(stage, found, "as a client is let in")
+    finish(stage, found, "as a client is accepted")
 }
 
 /// Starts holding replies of one kind, waits until some are held for the busiest node, and returns that node.

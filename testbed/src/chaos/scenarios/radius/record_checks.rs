@@ -59,12 +59,13 @@ pub fn missing(records: &[Record], living: &OnlineUsers) -> Vec<String> {
             .and_then(|id| sessions[id][0].get("Framed-IP-Address"));
         if known.len() != 1 || told != Some(address) {
             missing.push(format!(
-                "{user} is in with {address}; of his, the server knows to be open {known:?} with {told:?}"
+                "{user} is online with {address}, but the server has the open sessions {known:?} with \
+                 {told:?}"
             ));
         }
     }
     for (user, ids) in users.iter().filter(|(user, _)| !living.contains_key(**user)) {
-        missing.push(format!("no Stop of {user}, who is not in: {ids:?}"));
+        missing.push(format!("no Stop of {user}, who is offline: {ids:?}"));
     }
     missing
 }
@@ -273,12 +274,12 @@ mod tests {
             record("b", "Stop", &[]),
         ];
         assert_eq!(missing(&records, &living(&["a"])), Vec::<String>::new());
-        for (who, what) in [(&["a", "b"][..], "b is in with b"), (&[], "no Stop of a")] {
+        for (who, what) in [(&["a", "b"][..], "b is online with b"), (&[], "no Stop of a")] {
             let found = missing(&records, &living(who));
             assert!(found.len() == 1 && found[0].contains(what), "{found:?}");
         }
         let elsewhere = OnlineUsers::from([("a".into(), "c".into())]);
-        assert!(missing(&records, &elsewhere)[0].contains("a is in with c"));
+        assert!(missing(&records, &elsewhere)[0].contains("a is online with c"));
         let twice = [
             record("a", "Start", &[]),
             record("z", "Start", &[("User-Name", "a")]),
