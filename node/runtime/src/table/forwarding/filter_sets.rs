@@ -52,6 +52,8 @@ struct CombinationEntry {
 pub struct FilterCombinations {
     filters: Arc<Filters>,
     known: HashMap<FilterCombination, CombinationEntry>,
+    /// The session count of each combination that got no number because of [`COMBINATIONS_MAX`].
+    over_limit: HashMap<FilterCombination, usize>,
     /// Released numbers that can be reused.
     free: Vec<u16>,
     /// The filters that the configuration lacks, each with the number of combinations that use it.
@@ -66,6 +68,7 @@ impl FilterCombinations {
         Self {
             filters,
             known: HashMap::new(),
+            over_limit: HashMap::new(),
             free: Vec::new(),
             missing: BTreeMap::new(),
             has_missing_changed: false,
@@ -141,6 +144,7 @@ impl FilterCombinations {
             .ok()
             .filter(|number| *number <= COMBINATIONS_MAX);
         let Some(number) = self.free.pop().or(fresh) else {
+            *self.over_limit.entry(combination.clone()).or_default() += 1;
             self.metrics.hit(Limit::FilterCombinations);
             throttled!(
                 error,
@@ -152,14 +156,22 @@ impl FilterCombinations {
             );
             return None;
         };
+        // Sessions that hit the limit earlier also release this entry when they end.
+        let sessions = 1 + self.over_limit.remove(combination).unwrap_or(0);
         self.known
-            .insert(combination.clone(), CombinationEntry { number, sessions: 1 });
+            .insert(combination.clone(), CombinationEntry { number, sessions });
         self.count_missing(combination, 1);
         Some(self.update(combination, number))
     }
 
     fn release(&mut self, combination: &FilterCombination) {
         let Some(known) = self.known.get_mut(combination) else {
+            if let Some(sessions) = self.over_limit.get_mut(combination) {
+                *sessions -= 1;
+                if *sessions == 0 {
+                    self.over_limit.remove(combination);
+                }
+            }
             return;
         };
         known.sessions -= 1;
@@ -278,5 +290,16 @@ mod tests {
         assert_eq!(known.settle(Some(&further), None).0, NO_FILTERS);
         known.settle(Some(&one(7)), None);
         assert!(known.settle(None, Some(&further)).0 < DROP_ALL);
+
+        // The end of a session that hit the limit must not free the number of a later session.
+        let late = one(u32::MAX);
+        assert_eq!(known.settle(None, Some(&late)).0, DROP_ALL);
+        known.settle(Some(&further), None);
+        let (number, _) = known.settle(None, Some(&late));
+        known.settle(Some(&late), None);
+        assert_eq!(known.number(Some(&late)), number);
+        known.settle(Some(&late), None);
+        assert_eq!(known.free, [number]);
+        assert!(known.over_limit.is_empty());
     }
 }
