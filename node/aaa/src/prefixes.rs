@@ -352,7 +352,7 @@ impl Prefixes {
                 self.refused.entry(session).or_default().push(prefix);
             }
             let user = self.held.get(&prefix).map(|holder| holder.user.clone());
-            let free_at = now + HOLD_DOWN_TIME;
+            let free_at = (now + HOLD_DOWN_TIME).max(self.resting.not_before);
             self.free(prefix, HoldDown { free_at, index });
             self.forget_last(&user.unwrap_or_default(), prefix);
         }

@@ -524,3 +524,12 @@ fn local_users_that_differ_only_in_letter_case_are_two_users() {
     let outcome = fixed(&mut prefixes, 1, 2, "ada", wish);
     assert!(matches!(outcome, Err(PrefixError::Taken { .. })), "{outcome:?}");
 }
+
+#[test]
+fn rejected_prefix_gets_the_extended_hold_down() {
+    let mut prefixes = Prefixes::new(&[pool("p", &["2001:db8:100::/63"], &[])], &[]);
+    let prefix = link(&mut prefixes, 0, 1, "ada");
+    prefixes.resting.not_before = T(600);
+    prefixes.refused(T(0), 9, key(1));
+    assert_eq!(prefixes.released[&prefix].rest.free_at, T(600));
+}
