@@ -124,6 +124,11 @@ impl Config {
         if self.is_witness() {
             return Vec::new();
         }
+        // Sites and pseudowires need no login, and a [[lac]] only if they name one.
+        let has_links = !self.sites.is_empty() || !self.pseudowires.is_empty();
+        if has_links && self.users.is_empty() && self.forwards.is_empty() {
+            return Vec::new();
+        }
         let no_lac = match self.lacs.iter().any(|lac| lac.allowed) {
             true => None,
             false if self.lacs.is_empty() => {
@@ -139,6 +144,10 @@ impl Config {
     fn missing_authentication(&self) -> Option<(&'static str, &'static str)> {
         let users = !self.users.is_empty();
         if (users && self.uses_local_users()) || self.uses_radius_authentication() {
+            return None;
+        }
+        // The upstream LNS authenticates switched subscribers.
+        if !users && !self.forwards.is_empty() {
             return None;
         }
         Some(match (users, self.radius.is_empty()) {
@@ -481,5 +490,17 @@ mod tests {
         ] {
             assert_eq!(stray(variable, value), None);
         }
+    }
+
+    #[test]
+    fn switching_sites_and_pseudowires_need_no_users() {
+        let forward = "[[forward]]\nname = 'f'\nrealms = ['r']\nendpoints = ['192.0.2.7']\n";
+        let site = "[[site]]\nname = 's'\nendpoints = ['192.0.2.7']\nuser = 'u'\npassword = 'p'\n";
+        let wire = "[[pseudowire]]\nname = 'w'\ntrunk = 'eth3'\nsignalling = 'static'\n\
+                    peer = '192.0.2.7'\nsend_session_id = 1\nreceive_session_id = 2\n";
+        for parts in [&[LAC, forward][..], &[site], &[wire]] {
+            assert_eq!(warnings(parts), [""; 0], "{parts:?}");
+        }
+        warns(&[forward], "lac: is missing");
     }
 }
