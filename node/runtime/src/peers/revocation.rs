@@ -176,7 +176,9 @@ fn write(file: &std::path::Path, all: &BTreeMap<Fingerprint, Revocation>) -> io:
         writeln!(written, "{certificate} {node} {since}")?;
     }
     written.sync_all()?;
-    fs::rename(&next, file)
+    fs::rename(&next, file)?;
+    // The rename survives a power failure only once the directory is synced.
+    fs::File::open(file.with_file_name("."))?.sync_all()
 }
 
 fn parse_line(line: &str) -> Option<(Fingerprint, Revocation)> {
