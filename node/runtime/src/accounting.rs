@@ -43,7 +43,7 @@ use holdfast_telemetry::logging::Escaped;
 use holdfast_telemetry::metrics::{Counter, Limit};
 use holdfast_telemetry::throttled;
 use tokio::sync::{oneshot, watch};
-use tokio::task::JoinSet;
+use tokio::task::{JoinError, JoinSet};
 
 use self::table_queries::{DueInterim, OutboxPage};
 use crate::members::topics::Topic;
@@ -152,24 +152,28 @@ pub async fn deliver_records(
         let wait = task.sleep_duration();
         tokio::select! {
             () = common.table.published().accounting.news() => task.has_news = true,
-            Some(done) = task.work.join_next() => match done {
-                Ok(done) => task.on_done(done),
-                Err(error) => tracing::error!(
-                    target: LOG_TARGET,
-                    %error,
-                    "an accounting task panicked; its work is retried after the node restarts"
-                ),
-            },
+            Some(done) = task.work.join_next() => task.on_joined(done),
             () = tokio::time::sleep(wait) => {}
         }
         // Handle all other finished jobs in the same iteration.
-        while let Some(Ok(done)) = task.work.try_join_next() {
-            task.on_done(done);
+        while let Some(done) = task.work.try_join_next() {
+            task.on_joined(done);
         }
     }
 }
 
 impl DeliveryTask {
+    fn on_joined(&mut self, done: Result<JobResult, JoinError>) {
+        match done {
+            Ok(done) => self.on_done(done),
+            Err(error) => tracing::error!(
+                target: LOG_TARGET,
+                %error,
+                "an accounting task panicked; its work is retried after the node restarts"
+            ),
+        }
+    }
+
     fn sleep_duration(&self) -> Duration {
         let now = clock::since_boot();
         let look = self.looked_at
