@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::net::SocketAddr;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -144,7 +145,14 @@ impl PcapWriter {
         const SNAP_LENGTH: u32 = 65_535;
         /// Packets begin with their IP header.
         const LINK_RAW: u32 = 101;
-        let mut file = BufWriter::new(File::create(file)?);
+        // The capture contains subscribers' data.
+        let file = File::options()
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .mode(0o600)
+            .open(file)?;
+        let mut file = BufWriter::new(file);
         file.write_all(&MAGIC.to_le_bytes())?;
         VERSION
             .iter()
@@ -225,6 +233,8 @@ fn build_ip_packet(from: SocketAddr, to: SocketAddr, datagram: &[u8]) -> Option<
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::MetadataExt;
+
     use super::*;
 
     #[test]
@@ -264,5 +274,13 @@ mod tests {
         }
         let octets = std::fs::read(file).expect("there");
         assert_eq!(octets.len(), 24 + (16 + 20 + 8 + 8) + (16 + 40 + 8 + 8));
+    }
+
+    #[test]
+    fn pcap_file_is_private() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let file = directory.path().join("trace.pcap");
+        PcapWriter::create(&file).expect("a file");
+        assert_eq!(file.metadata().expect("the file exists").mode() & 0o077, 0);
     }
 }
