@@ -142,6 +142,9 @@ impl Client {
             }
             (State::Soliciting | State::Bound, ..) => {}
             (_, message::REPLY, Some(given)) => self.bind(now, given, answer.server),
+            // A Reply without our IA, such as UnspecFail, leaves the lease unchanged. Retransmission
+            // continues (RFC 8415 §18.2.10, §18.2.10.1).
+            (State::Renewing | State::Rebinding, message::REPLY, None) if !answer.has_our_ia => {}
             (_, message::REPLY, None) => {
                 self.lease = None;
                 self.enter(now, State::Soliciting);
@@ -238,6 +241,7 @@ struct ServerMessage<'a> {
     kind: u8,
     server: &'a [u8],
     is_rapid: bool,
+    has_our_ia: bool,
     given: Option<OfferedPrefix>,
 }
 
@@ -248,14 +252,17 @@ impl<'a> ServerMessage<'a> {
         let is_ours = *named == transaction && options.find(code::CLIENT_ID) == Some(&duid.0[..]);
         let server = options.find(code::SERVER_ID).filter(|_| is_ours)?;
         let associations = options.all().filter(|(code, _)| *code == code::IA_PD);
-        let given = associations
+        let mut matching = associations
             .filter_map(|(code, value)| Some((Association::parse(code, value)?, value)))
             .filter(|(association, _)| association.id == ours)
-            .find_map(|(association, value)| parse_offered_prefix(association, value));
+            .peekable();
+        let has_our_ia = matching.peek().is_some();
+        let given = matching.find_map(|(association, value)| parse_offered_prefix(association, value));
         Some(Self {
             kind: *kind,
             server,
             is_rapid: options.find(code::RAPID_COMMIT).is_some(),
+            has_our_ia,
             given,
         })
     }
@@ -377,6 +384,20 @@ mod tests {
         exchange(&mut client, None);
         assert_eq!(client.prefix(), None);
         assert!(client.poll_timeout() > START, "a no is not asked about at once");
+    }
+
+    #[test]
+    fn reply_without_our_ia_keeps_the_lease() {
+        let ours = Some(net("2001:db8:200::/56"));
+        let mut client = Client::begin(START, "berlin", ours, 1);
+        for kind in [message::REBIND, message::RENEW] {
+            let now = client.poll_timeout();
+            let request = client.handle_timeout(now, duid()).expect("it is due");
+            let reply = build_reply(&server(ours), &request).expect("it is answered");
+            client.handle_message(now, duid(), &without_option(&reply, code::IA_PD));
+            assert_eq!(client.prefix(), ours);
+            assert_eq!(exchange(&mut client, ours), kind);
+        }
     }
 
     proptest! {
