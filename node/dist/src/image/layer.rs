@@ -80,12 +80,7 @@ impl FileTree {
                 .file_name()
                 .unwrap_or_default()
                 .to_string_lossy();
-            // Executables refer to the dynamic loader by its absolute path. Other libraries are found through
-            // the search path.
-            let place = match name.starts_with("ld-linux") {
-                true => format!("usr/lib64/{name}"),
-                false => format!("usr/lib/{name}"),
-            };
+            let place = library_path(&name);
             let octets = read(Path::new(library))?;
             self.add(
                 &place,
@@ -164,6 +159,18 @@ impl FileTree {
     }
 }
 
+/// Returns a library's path in the image. Executables refer to the dynamic loader by an absolute path, which
+/// depends on the architecture. Other libraries are found through the search path.
+fn library_path(name: &str) -> String {
+    if name.starts_with("ld-linux-x86-64") {
+        format!("usr/lib64/{name}")
+    } else if name.starts_with("ld-linux") {
+        format!("lib/{name}")
+    } else {
+        format!("usr/lib/{name}")
+    }
+}
+
 /// The path in a line of ldd: `libc.so.6 => /lib/libc.so.6 (0x7f..)`, or `/lib64/ld-linux-x86-64.so.2 (0x7f..)`.
 fn parse_ldd_line(line: &str) -> Option<&str> {
     let path = line.split_once("=> ").map_or(line, |(_, path)| path).trim();
@@ -225,5 +232,15 @@ mod tests {
                 "var/lib/holdfast/"
             ]
         );
+    }
+
+    #[test]
+    fn loader_path_depends_on_the_architecture() {
+        assert_eq!(
+            library_path("ld-linux-x86-64.so.2"),
+            "usr/lib64/ld-linux-x86-64.so.2"
+        );
+        assert_eq!(library_path("ld-linux-aarch64.so.1"), "lib/ld-linux-aarch64.so.1");
+        assert_eq!(library_path("libc.so.6"), "usr/lib/libc.so.6");
     }
 }
