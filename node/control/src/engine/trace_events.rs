@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 
+use holdfast_aaa::prefixes::prefixes_of_row;
 use holdfast_cluster::records::{Reason, SessionRow};
 use holdfast_io::packet_capture::CapturedPacket;
 use holdfast_lns::rows::session_kind::SessionKind;
@@ -265,6 +266,7 @@ fn subscriber(shared: &ControlPlaneState, tunnel: TunnelId, row: &SessionRow) ->
         user: row.user().unwrap_or_default().to_vec(),
         calling_number: row.calling_number.clone(),
         address: address(row).map(IpAddr::V4),
+        prefixes: prefixes_of_row(row),
         ..subject(shared, tunnel)
     }
 }

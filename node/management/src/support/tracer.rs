@@ -7,7 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use holdfast_cluster::NodeId;
-use ipnet::IpNet;
+use ipnet::{IpNet, Ipv6Net};
 use tokio::sync::mpsc;
 
 use super::{CallIdentity, LineIds, SubscriberQuery, TraceEvent};
@@ -32,6 +32,8 @@ pub struct TraceSubject {
     pub lac_address: Option<IpAddr>,
     /// The subscriber's IP address, once assigned.
     pub address: Option<IpAddr>,
+    /// The subscriber's link prefix and delegated prefix, once assigned.
+    pub prefixes: [Option<Ipv6Net>; 2],
 }
 
 impl TraceSubject {
@@ -44,6 +46,7 @@ impl TraceSubject {
 
     fn matches(&self, who: &SubscriberQuery) -> bool {
         let [lac, own] = [self.lac_address, self.address].map(|address| address.map(IpNet::from));
+        let [link, delegated] = self.prefixes.map(|prefix| prefix.map(IpNet::V6));
         let call = CallIdentity {
             user: &self.user,
             site: &self.site,
@@ -53,7 +56,7 @@ impl TraceSubject {
                 remote_id: &self.remote_id,
             },
             lac: &self.lac,
-            networks: [lac, own, None, None],
+            networks: [lac, own, link, delegated],
         };
         who.matches(&call).is_some()
     }
@@ -294,5 +297,15 @@ mod tests {
         };
         let begun = (0..100).filter_map(begin).count();
         assert_eq!(begun, ACTIVE_TRACES_MAX);
+    }
+
+    #[test]
+    fn trace_matches_ipv6_prefixes() {
+        let subject = TraceSubject {
+            prefixes: [None, "2001:db8:200::/56".parse().ok()],
+            ..TraceSubject::default()
+        };
+        assert!(subject.matches(&parse_query("2001:db8:200::/56")));
+        assert!(!subject.matches(&parse_query("2001:db8:300::/56")));
     }
 }
