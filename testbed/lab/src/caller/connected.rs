@@ -121,7 +121,7 @@ impl ConnectedLac {
         for datagram in datagrams.iter_mut().filter(|_| self.lac.line.sequencing) {
             datagram[0] |= 0x08;
             datagram.splice(6..6, (u32::from(self.sent) << 16).to_be_bytes());
-            self.sent += 1;
+            self.sent = self.sent.wrapping_add(1);
         }
         datagrams
     }
