@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use holdfast_aaa::radius::Code;
 use holdfast_host::port::unused_port;
@@ -304,7 +304,11 @@ fn killed_during_access_request(program: &Path) -> Result<()> {
     let mut stage = RadiusFixture::open(program, &server(radius.port, 0, SECRET, ""))?;
     let mut simulator = stage.subscribers(1, "bob", "secret", Authentication::Pap)?;
     simulator.dial(1, None).map_err(Error::unmet)?;
+    let deadline = Instant::now() + Duration::from_secs(60);
     while radius.requests().is_empty() {
+        stage.expect(Instant::now() < deadline, || {
+            "an Access-Request within 60 s".into()
+        })?;
         thread::sleep(Duration::from_millis(5));
     }
     stage.node.daemon.kill().map_err(Error::unmet)?;
