@@ -105,7 +105,8 @@ fn unpack(name: &str, packages: &[&str], fetch: impl FnOnce() -> Result<Vec<Path
         ))
     })?;
     fs::create_dir_all(cache_dir()).map_err(|source| Error::io(cache_dir(), source))?;
-    let unfinished = cache_dir().join(format!("{name}-unfinished-{}", std::process::id()));
+    let staging = tempfile::tempdir_in(cache_dir()).map_err(|source| Error::io(cache_dir(), source))?;
+    let unfinished = staging.path().join("unfinished");
     for file in files {
         run(Command::new("dpkg-deb")
             .arg("--extract")
@@ -114,11 +115,8 @@ fn unpack(name: &str, packages: &[&str], fetch: impl FnOnce() -> Result<Vec<Path
     }
     match fs::rename(&unfinished, &tree) {
         Ok(()) => Ok(tree),
-        // Another process unpacked them first.
-        Err(_) if tree.is_dir() => {
-            let _ = fs::remove_dir_all(&unfinished);
-            Ok(tree)
-        }
+        // Another thread or process unpacked them first.
+        Err(_) if tree.is_dir() => Ok(tree),
         Err(source) => Err(Error::io(&tree, source)),
     }
 }
