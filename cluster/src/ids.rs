@@ -38,6 +38,7 @@ pub struct Epoch(u32);
 /// The upper 32 bits are the epoch of the tunnel's group, so all generations under an earlier owner are
 /// lower.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[doc(alias = "Generation")]
 pub struct Life(u64);
 
 /// The side that opened a tunnel or requested a call. This is independent of which side is the LNS or

@@ -22,7 +22,7 @@
 /// * Version 13 stores the networks that subscribers share, and expiry dates.
 ///
 /// A build with `--cfg holdfast_next` imitates a future release. It has one more version, in which rows gain
-/// a field (`replica::next`). Such a build only serves to test upgrades, and is never released.
+/// a field (`replica::next_release`). Such a build only serves to test upgrades, and is never released.
 pub const COMMAND_VERSION: u32 = if cfg!(holdfast_next) { 14 } else { 13 };
 
 /// The table version of the oldest release to which an upgrade can be rolled back. The daemon raises a table

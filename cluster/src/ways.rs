@@ -97,6 +97,7 @@ pub enum Extent {
 
 /// The reachability that a node reports to the other members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[doc(alias = "Reachability")]
 pub struct Ways {
     /// The reachability of the LACs.
     pub lacs: Way,

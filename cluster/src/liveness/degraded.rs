@@ -2,7 +2,7 @@
 //! leadership away from a leader that is sick or has a full disk.
 //!
 //! A node with a full disk keeps writing the log into spare segments, and accepts no new calls. Its groups
-//! move like those of a node without routes (see `takeover`). It also gives up the leadership, because a
+//! move like those of a node without routes (see `failover`). It also gives up the leadership, because a
 //! leader that runs out of spare segments would stop the whole cluster's control plane. Nothing moves back
 //! automatically when space is freed. A sick node ([`Health`]) likewise gives up its groups and the
 //! leadership.

@@ -75,7 +75,7 @@ impl Storage for RaftStorage {
         Ok(self.log.last_index())
     }
 
-    /// Returns only the metadata. The `transfer` module sends the table itself.
+    /// Returns only the metadata. The `snapshot_transfer` module sends the table itself.
     fn snapshot(&self, request_index: u64, _to: u64) -> raft::Result<Snapshot> {
         let least = request_index.max(self.log.snapshot().index);
         let Some(meta) = self.offer.as_ref().filter(|meta| meta.index >= least) else {

@@ -18,6 +18,7 @@ use crate::records::{AccountingKind, AccountingOwed, SessionRow, SocketAddress, 
 
 /// A pending accounting record: a Start or Stop that has not been delivered to the RADIUS server yet.
 #[derive(Clone, Debug, PartialEq)]
+#[doc(alias = "PendingRecord")]
 pub struct Owed {
     /// An increasing number that identifies the record in `Acknowledge`.
     pub sequence: u64,

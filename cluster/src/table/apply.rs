@@ -1,5 +1,5 @@
 //! Validates and applies the commands of a log entry, including tunnel creation and removal, fencing and
-//! table time. Group ownership is in `ownership`, and `ChangeTunnel` is in `change`.
+//! table time. Group ownership is in `ownership`, and `ChangeTunnel` is in `tunnel_change`.
 
 use std::sync::Arc;
 

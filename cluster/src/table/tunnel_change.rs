@@ -1,5 +1,5 @@
 //! Applies `ChangeTunnel`: checks the revision, updates the tunnel's fields, and then changes its sessions
-//! (in `stage`).
+//! (in `session_changes`).
 
 use std::sync::Arc;
 

@@ -2,8 +2,8 @@
 //! This module decides which names belong to the same user, and whether the other session is replaced.
 //!
 //! The session table only keeps addresses unique and compares names byte by byte, so it needs these decisions
-//! as input. [`DisplacedSession::key`] names the session to replace, and `lns::inherited` transfers addresses that
-//! are still in hold-down under another spelling of the name.
+//! as input. [`DisplacedSession::key`] names the session to replace, and `holdfast_lns::address_reuse`
+//! transfers addresses that are still in hold-down under another spelling of the name.
 
 use std::collections::HashSet;
 

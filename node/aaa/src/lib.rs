@@ -4,8 +4,7 @@
 //!   client.
 //! * `login_defaults`, `policy` and `filters` complete the profile of an accepted subscriber.
 //! * `pool` allocates IPv4 addresses and `prefixes` IPv6 prefixes. `free_list` holds their free entries,
-//!   `pool_slices` divides a pool among the tunnel groups, `hold_down` delays reuse, and `address_conflict`
-//!   resolves conflicts.
+//!   `hold_down` delays reuse, and `address_conflict` resolves conflicts.
 //! * `accounting` builds and delivers accounting records, and `coa` handles CoA and Disconnect requests.
 //!
 //! No module does I/O. The caller passes in the time, a user's sessions and the rows of the session table.

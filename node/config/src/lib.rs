@@ -1,8 +1,8 @@
 //! The configuration of a node: a TOML file with overrides from the environment, validated before the node
 //! starts.
 //!
-//! `keys` explains how a key is declared, and each section has its declarations in a module such as `ppp`.
-//! `load` and `read` parse the file, `check` finds errors between sections, `warnings` reports unlikely
+//! `keys` explains how a key is declared, and `sections` has the declarations of each section.
+//! `load` parses the file, `check` finds errors between sections, `warnings` reports unlikely
 //! settings, `reload_diff` compares two configurations for a reload, and `generated_docs` produces the
 //! manual's tables and the chart's schema.
 //!

@@ -1,6 +1,6 @@
 //! Converts the configuration of another LNS to a Holdfast configuration, for `holdfast import`.
 //!
-//! This module does no I/O: it gets the first file as bytes, and a closure that finds the files that it
+//! This crate does no I/O: it gets the first file as bytes, and a closure that finds the files that it
 //! refers to. One reader per format ([`l2tpns`], [`accel_ppp`]) fills a [`draft::Draft`], whose values record
 //! their source lines. The normal configuration validation then checks the draft, and rejected values are
 //! removed and listed ([`validate`]), so no range or rule is duplicated here. The output is therefore valid,

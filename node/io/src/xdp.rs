@@ -5,7 +5,7 @@
 //! ([`holdfast_dataplane::xdp`]). A packet that arrives later therefore sees the change on either path. A
 //! thread renews the lease under which the XDP program forwards, and the lease expires some time after this
 //! process hangs or exits. Until then, the keeper holds the [`XdpAttachment`]s so that the program stays attached
-//! (`holdfast::keeper`).
+//! (`holdfast_runtime::keeper`).
 //!
 //! ```text
 //!   table updates --> planner --> BPF maps of sessions <-- maintenance: lease, counters

@@ -2,8 +2,8 @@
 //! name, calling number, address or LAC.
 //!
 //! ```text
-//!   table's thread, actors --Event--> HistoryWriter (a thread) --Record--> log line, Disk
-//!   "holdfast why" --> Reader --> Index --> the blocks of the Disk that may match
+//!   table's thread, actors --HistoryEvent--> HistoryWriter (a thread) --Record--> log line, HistoryFiles
+//!   "holdfast why" --> Reader --> Index --> the blocks of the HistoryFiles that may match
 //! ```
 //!
 //! Every node learns of every session's end through the session table, so each has the whole history since it joined or

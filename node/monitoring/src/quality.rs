@@ -4,7 +4,7 @@
 //! ```text
 //!   packet threads --Meter--> recorder --a block per 100 s--> writer --> files <--copies--> another member
 //!        ^                       |                                         |
-//!        +---------Plan----------+        "session", "why", "lacs" --> query, on all members
+//!        +-------ProbePlan-------+        "session", "why", "lacs" --> query, on all members
 //! ```
 //!
 //! Each node records only what it has measured or forwarded itself. A query adds up the parts of all nodes.

@@ -1,19 +1,13 @@
 //! Handlers for the queries and commands that a running node receives from operators and RADIUS servers.
 //!
-//! * `backend` serves the control socket, with `counters`, `cluster_status` and `reload`. `why` and `trace`
-//!   serve the support commands.
-//! * `conditions` lists the problems of this node, and `member_rpc` and `web_queries` answer for the whole
-//!   cluster.
+//! * `backend` serves the control socket and the web server. It calls `queries` to read state, `commands` to
+//!   change sessions and settings, and `cluster` for membership, handovers, rolling restarts and upgrades.
+//! * Any node accepts a command, and passes it to the session's owner or to the leader if necessary.
+//! * `recovery` promotes a node after the loss of a quorum.
 //! * `health` and `prometheus` supply the HTTP endpoints, and `service_manager` reports the health to
 //!   systemd.
-//! * Any node accepts a command. `disconnect` and `coa` pass it to the session's owner (`engine::orders`),
-//!   and `leader_commands` passes it to the leader. `membership` adds and removes members, and `handover`
-//!   moves tunnel groups.
-//! * `rolling_restart` lets members restart one at a time under a restart lock, and `link_resets` attaches
-//!   the XDP program under the same lock.
-//! * `finalization` ends the time in which an upgrade can be rolled back.
-//! * `auto_membership` makes the membership follow the configuration, and `role` switches a node between
-//!   serving and being a witness.
+//! * `link_resets` attaches the XDP program under the restart lock, and `l2tpv3_over_ip` opens the sockets
+//!   for L2TPv3 over IP.
 //!
 //! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
 

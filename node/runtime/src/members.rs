@@ -2,8 +2,9 @@
 //!
 //! Any thread may read [`Members`]. The table thread writes it, and its failure detector
 //! ([`crate::table::thread::failure_detector`]) decides which members are alive. Most submodules define
-//! messages between members, such as `agreement`, `leader_orders`, `handover`, `remote_orders` and `relayed`.
-//! [`SharedPeerState`] stores the received state that several threads need.
+//! messages between members, such as `config_consistency`, `leader_commands`, `handover`,
+//! `remote_session_commands` and `relay_codec`. [`SharedPeerState`] stores the received state that several
+//! threads need.
 
 pub mod call_history;
 mod cluster_view;

@@ -3,7 +3,7 @@
 //! ```text
 //!   actors --requests (bounded)--> thread: Client (no I/O) --Send--> UDP sockets, TLS streams ....> servers
 //!      ^                             ^                                   |
-//!      '--- Answer ------------------'<-------- Arrival (bounded) -------'
+//!      '--- RadiusOutcome -----------'<------ SocketEvent (bounded) -----'
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};

@@ -2,8 +2,8 @@
 //!
 //! An acceptable Configure-Request from the peer is withheld from the automaton. The automaton therefore goes
 //! from Req-Sent to Ack-Rcvd first, and sending the Configure-Ack is the last step into Opened.
-//! [`gate`](super::commit_gate) releases the request after the commit. Requests that need a Nak or a Reject are
-//! answered immediately.
+//! [`commit_gate`](super::commit_gate) releases the request after the commit. Requests that need a Nak or a
+//! Reject are answered immediately.
 //!
 //! In the client role nothing is withheld, because the peer may be waiting in the same manner. The row is
 //! then committed after the protocol has opened. If that commit is lost, the link is renegotiated.

@@ -1,8 +1,8 @@
 //! `bench --scale` and `bench --redial`: three nodes behind real routers, with many dual-stack subscribers
 //! whose addresses are fixed by RADIUS.
 //!
-//! The bulk simulator (`crowd`) provides the load. A small second simulator, that of the chaos fixture,
-//! measures traffic gaps, so that the bulk simulator's own backlog does not appear as a gap.
+//! The bulk simulator (`many_sessions`) provides the load. A small second simulator, that of the chaos
+//! fixture, measures traffic gaps, so that the bulk simulator's own backlog does not appear as a gap.
 
 mod many_sessions;
 mod redial;

@@ -1,7 +1,7 @@
 //! Opens tunnels to other LNSs, for switched sessions and for sites.
 //!
 //! Both take the same steps: they list their [`Target`]s, [`resolve`] them to addresses, and [`dial`] one. The caller
-//! (`session/search.rs` or [`super::sites`]) decides which address to try next, and when.
+//! (`session/next_lns_search.rs` or [`super::sites`]) decides which address to try next, and when.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::MutexGuard;

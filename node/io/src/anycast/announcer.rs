@@ -2,7 +2,7 @@
 //!
 //! The interface to BIRD is a kernel routing table that is not used for forwarding. Each route in it is a route to
 //! announce, and its metric sets the preference. BIRD follows the table's changes through netlink (`learn` in the
-//! configuration that [`bird`](super::bird_config) generates).
+//! configuration that [`bird_config`](super::bird_config) generates).
 //!
 //! The alternative is a file that BIRD includes, and `configure` on BIRD's control socket. With BIRD 2.0.12 and one
 //! veth to a router's BIRD, 256 slices reach the router in 14 ms through the table and in 2 ms through the file. A

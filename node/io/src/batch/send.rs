@@ -276,7 +276,7 @@ impl SendBatch {
                 .iter()
                 .take_while(|burst| burst.destination.socket == socket)
                 .count();
-            // SAFETY: `point` has just pointed the first `count` headers to buffers of `self`, which is
+            // SAFETY: `prepare` has just pointed the first `count` headers to buffers of `self`, which is
             // borrowed through the call.
             let result = unsafe {
                 libc::sendmmsg(

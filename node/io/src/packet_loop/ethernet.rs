@@ -1,7 +1,8 @@
 //! Ethernet pseudowires on the slow path: frames between the trunks and the peers.
 //!
-//! Only the owner of a pseudowire uses the trunk for it, and only while it has a lease (see `table/holders.rs` in the
-//! runtime). Other nodes pass the peer's frames to the owner, and ignore the trunk's.
+//! Only the owner of a pseudowire uses the trunk for it, and only while it has a lease (see
+//! `runtime/table/forwarding/trunk_ownership.rs`). Other nodes pass the peer's frames to the
+//! owner, and ignore the trunk's.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

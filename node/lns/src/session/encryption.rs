@@ -15,7 +15,8 @@ use crate::{Now, reason};
 /// quorum, further requests are dropped; the packet thread repeats them.
 const CHECKPOINTS_IN_FLIGHT_MAX: usize = 2;
 
-/// Reasons have no code for MPPE, so `support::words` recognises them by the first word of the detail.
+/// Reasons have no code for MPPE, so `support::disconnect_reasons` recognises them by the first word of the
+/// detail.
 const NO_KEYS: &str = "MPPE is required, but the login did not use MS-CHAPv2";
 const REFUSED: &str = "MPPE is required, but the peer refused stateless encryption with 128-bit keys";
 const UNFINISHED: &str = "MPPE was offered, but the peer did not finish the CCP negotiation";

@@ -219,7 +219,7 @@ pub struct SessionInfo {
 }
 
 /// The kind of a [`SessionInfo`], whose JSON form only implies it. The daemon decodes rows into
-/// `lns::kind::SessionKind` instead.
+/// `holdfast_lns::rows::session_kind::SessionKind` instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReportedKind {
     /// A subscriber whose PPP session terminates on this LNS.

@@ -1,7 +1,8 @@
 //! Tracks the groups that are about to be handed over to another node, and defines the messages between nodes about
 //! them.
 //!
-//! [`holdfast_lns::handover`] decides when a group may move, and the daemon's `operator::handover` moves it.
+//! [`holdfast_lns::handover`] decides when a group may move, and the daemon's
+//! `holdfast_operator::cluster::handover` moves it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

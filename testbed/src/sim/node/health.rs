@@ -1,4 +1,5 @@
-//! The health monitor and the timers, as the daemon's `watchers/health.rs` and `table/detector.rs` run them.
+//! The health monitor and the timers, as the daemon's `watchers/health.rs` and
+//! `runtime/table/thread/failure_detector.rs` run them.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! Simulates failures of the Ethernet pseudowires' trunk, and the daemon's reaction (`watchers/trunks.rs` and
-//! `operator/trunks.rs`).
+//! `operator/cluster/trunks.rs`).
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Controls and inspects one node of the [`Bed`](super::topology::NicTopology).
+//! Controls and inspects one node of the [`NicTopology`](super::topology::NicTopology).
 
 use std::net::TcpStream;
 use std::path::Path;

@@ -15,7 +15,7 @@ pub struct DiscardedReply {
     pub why: VerifyError,
 }
 
-/// The call history stores this sentence, and `support::words` picks the remedy by its wording.
+/// The call history stores this sentence, and `support::disconnect_reasons` picks the remedy by its wording.
 impl fmt::Display for DiscardedReply {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
