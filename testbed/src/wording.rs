@@ -1,14 +1,13 @@
-//! Checks the wording of everything that users read: the manual, `--help`, messages, the starter
-//! configuration, the chart and the package.
+//! Checks the wording of the manual, `--help`, messages, the starter configuration, the chart and the
+//! package, and of the comments and private names in the code.
 //!
-//! The list has only words that are wrong wherever they appear. It cannot find an unclear sentence, and it
-//! does not read code comments.
+//! The list has only words that are wrong wherever they appear. It cannot find an unclear sentence.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::CommandFactory;
-use holdfast_testbed::suites::purity::{crate_sources, is_tests, string_literals, without_tests};
+use holdfast_testbed::suites::purity::{crate_sources, is_tests, sources, string_literals, without_tests};
 
 use crate::cli::Cli;
 use crate::manual_checks::{pages, workspace};
@@ -38,6 +37,7 @@ const NON_STANDARD: &[(&[&str], &str)] = &[
     (&["network card", "network cards"], "NIC"),
     (&["half dead"], "degraded"),
     (&["takeover", "takeovers"], "failover"),
+    (&["see the module"], "what the item is"),
 ];
 
 /// The directories of the crates whose string literals can reach a user.
@@ -179,6 +179,53 @@ fn help_is_plain() {
 #[test]
 fn messages_are_plain() {
     assert_plain(&messages(), 2000);
+}
+
+/// Returns every line of Rust in the workspace, with its location.
+fn source_lines() -> Vec<(String, String)> {
+    let directories = PRODUCT.iter().chain(&["testbed"]);
+    let mut lines = Vec::new();
+    for path in directories.flat_map(|directory| sources(&workspace().join(directory))) {
+        let source = fs::read_to_string(&path).expect("a source file");
+        let numbered = source.lines().zip(1..);
+        lines.extend(numbered.map(|(line, number)| (format!("{}:{number}", path.display()), line.to_owned())));
+    }
+    lines
+}
+
+/// Splits the name that a line defines into words. `pub` items are skipped, because released names must stay.
+fn defined_name(line: &str) -> Option<String> {
+    let is_keyword = |word: &&str| ["async", "const", "enum", "fn", "mod", "static", "struct", "trait", "type"].contains(word);
+    let mut words = line.split_whitespace().skip_while(|word| word.starts_with("pub("));
+    words.next().filter(is_keyword)?;
+    let name = words.find(|word| !is_keyword(word))?;
+    let mut spaced = String::new();
+    for letter in name.chars().take_while(|c| c.is_alphanumeric() || *c == '_') {
+        if letter.is_uppercase() && spaced.ends_with(char::is_lowercase) {
+            spaced.push(' ');
+        }
+        spaced.push(letter);
+    }
+    Some(spaced.replace('_', " ").to_lowercase())
+}
+
+#[test]
+fn comments_are_plain_and_fit_120_columns() {
+    let mut comments = source_lines();
+    comments.retain(|(_, line)| line.trim_start().starts_with("//"));
+    assert_plain(&comments, 20_000);
+    // A table row cannot be wrapped.
+    comments.retain(|(_, line)| line.chars().count() > 120 && !line.ends_with('|'));
+    assert!(comments.is_empty(), "too long: {comments:#?}");
+}
+
+#[test]
+fn private_names_are_plain() {
+    assert_eq!(defined_name("pub(super) struct DataFolder;").as_deref(), Some("data folder"));
+    let lines = source_lines().into_iter();
+    let names = lines.filter_map(|(place, line)| Some((place, defined_name(&line)?)));
+    // `Disk::sync_folder` is a released trait method.
+    assert_plain(&names.filter(|(_, name)| name != "sync folder").collect::<Vec<_>>(), 5_000);
 }
 
 #[test]
