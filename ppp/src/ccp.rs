@@ -26,7 +26,7 @@ impl OptionHandling for MppeOptions {
         vec![ConfigOption::new(ccp_option::MPPE, bits.to_be_bytes())]
     }
 
-    fn judge(&mut self, options: &[ConfigOption]) -> Result<ConfigureReply, Cause> {
+    fn evaluate_request(&mut self, options: &[ConfigOption]) -> Result<ConfigureReply, Cause> {
         let mut rejected = options.to_vec();
         if let Some(first) = options.iter().position(|option| option.kind == ccp_option::MPPE) {
             rejected.remove(first);
@@ -39,7 +39,7 @@ impl OptionHandling for MppeOptions {
     }
 
     /// A peer that prefers another mode may still accept this one when it is requested again.
-    fn naked(&mut self, _: &[ConfigOption], exhausted: bool) -> Result<(), Cause> {
+    fn apply_nak(&mut self, _: &[ConfigOption], exhausted: bool) -> Result<(), Cause> {
         if exhausted {
             Err(MPPE_FAILURE_CAUSE)
         } else {
@@ -47,7 +47,7 @@ impl OptionHandling for MppeOptions {
         }
     }
 
-    fn rejected(&mut self, _: &[ConfigOption]) -> Result<(), Cause> {
+    fn apply_reject(&mut self, _: &[ConfigOption]) -> Result<(), Cause> {
         Err(MPPE_FAILURE_CAUSE)
     }
 

@@ -70,7 +70,7 @@ impl OptionHandling for IpcpOptions {
         if self.announce { vec![address] } else { Vec::new() }
     }
 
-    fn judge(&mut self, options: &[ConfigOption]) -> Result<ConfigureReply, Cause> {
+    fn evaluate_request(&mut self, options: &[ConfigOption]) -> Result<ConfigureReply, Cause> {
         let rejected: Vec<_> = options
             .iter()
             .filter(|option| self.required_value(option.kind).is_none())
@@ -111,7 +111,7 @@ impl OptionHandling for IpcpOptions {
 
     /// The peer cannot choose the local address. The same address is requested again until Max-Failure is
     /// exceeded.
-    fn naked(&mut self, _: &[ConfigOption], exhausted: bool) -> Result<(), Cause> {
+    fn apply_nak(&mut self, _: &[ConfigOption], exhausted: bool) -> Result<(), Cause> {
         if exhausted {
             return Err(Cause::NoAgreement(Ncp::Ipcp, Direction::Peer));
         }
@@ -119,7 +119,7 @@ impl OptionHandling for IpcpOptions {
     }
 
     /// The peer rejected the local address, which is the only option sent. Later requests omit it.
-    fn rejected(&mut self, _: &[ConfigOption]) -> Result<(), Cause> {
+    fn apply_reject(&mut self, _: &[ConfigOption]) -> Result<(), Cause> {
         self.announce = false;
         Ok(())
     }
@@ -190,7 +190,7 @@ impl OptionHandling for ClientIpcpOptions {
         if self.announce { vec![address] } else { Vec::new() }
     }
 
-    fn judge(&mut self, options: &[ConfigOption]) -> Result<ConfigureReply, Cause> {
+    fn evaluate_request(&mut self, options: &[ConfigOption]) -> Result<ConfigureReply, Cause> {
         let unnamed = options
             .iter()
             .filter(|option| address_in_option(option).is_none());
@@ -202,7 +202,7 @@ impl OptionHandling for ClientIpcpOptions {
         Ok(ConfigureReply::Ack)
     }
 
-    fn naked(&mut self, options: &[ConfigOption], exhausted: bool) -> Result<(), Cause> {
+    fn apply_nak(&mut self, options: &[ConfigOption], exhausted: bool) -> Result<(), Cause> {
         if self.fixed {
             return Err(Cause::AddressRefused(Ncp::Ipcp));
         }
@@ -215,7 +215,7 @@ impl OptionHandling for ClientIpcpOptions {
 
     /// Continues without a local address unless one is required, because a link between two routers can be
     /// unnumbered.
-    fn rejected(&mut self, _: &[ConfigOption]) -> Result<(), Cause> {
+    fn apply_reject(&mut self, _: &[ConfigOption]) -> Result<(), Cause> {
         if self.fixed {
             return Err(Cause::AddressRefused(Ncp::Ipcp));
         }

@@ -110,7 +110,7 @@ impl OptionHandling for Ipv6cpOptions {
         if self.announce { vec![option] } else { Vec::new() }
     }
 
-    fn judge(&mut self, options: &[ConfigOption]) -> Result<ConfigureReply, Cause> {
+    fn evaluate_request(&mut self, options: &[ConfigOption]) -> Result<ConfigureReply, Cause> {
         let first = options
             .iter()
             .position(|option| option.kind == INTERFACE_IDENTIFIER);
@@ -137,7 +137,7 @@ impl OptionHandling for Ipv6cpOptions {
 
     /// A Nak means that the identifiers collide. Adopts the suggested identifier, or derives a new one if
     /// that also collides, as can happen when both sides send a Nak at the same time.
-    fn naked(&mut self, options: &[ConfigOption], exhausted: bool) -> Result<(), Cause> {
+    fn apply_nak(&mut self, options: &[ConfigOption], exhausted: bool) -> Result<(), Cause> {
         if exhausted {
             return Err(Cause::NoAgreement(Ncp::Ipv6cp, Direction::Peer));
         }
@@ -156,7 +156,7 @@ impl OptionHandling for Ipv6cpOptions {
     }
 
     /// The peer rejected the local identifier, which is the only option sent. Later requests omit it.
-    fn rejected(&mut self, _: &[ConfigOption]) -> Result<(), Cause> {
+    fn apply_reject(&mut self, _: &[ConfigOption]) -> Result<(), Cause> {
         self.announce = false;
         Ok(())
     }

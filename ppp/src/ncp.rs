@@ -103,16 +103,16 @@ impl OptionHandling for NcpOptions {
         }
     }
 
-    fn judge(&mut self, options: &[ConfigOption]) -> Result<ConfigureReply, Cause> {
-        self.handling().judge(options)
+    fn evaluate_request(&mut self, options: &[ConfigOption]) -> Result<ConfigureReply, Cause> {
+        self.handling().evaluate_request(options)
     }
 
-    fn naked(&mut self, options: &[ConfigOption], exhausted: bool) -> Result<(), Cause> {
-        self.handling().naked(options, exhausted)
+    fn apply_nak(&mut self, options: &[ConfigOption], exhausted: bool) -> Result<(), Cause> {
+        self.handling().apply_nak(options, exhausted)
     }
 
-    fn rejected(&mut self, options: &[ConfigOption]) -> Result<(), Cause> {
-        self.handling().rejected(options)
+    fn apply_reject(&mut self, options: &[ConfigOption]) -> Result<(), Cause> {
+        self.handling().apply_reject(options)
     }
 
     fn nak_becomes_reject(&mut self, refused: &[ConfigOption]) -> Result<(), Cause> {

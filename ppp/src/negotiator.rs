@@ -31,11 +31,11 @@ pub(crate) trait OptionHandling {
     /// The options of our next Configure-Request.
     fn request(&self) -> Vec<ConfigOption>;
     /// Returns the reply to the peer's options. An error aborts the protocol.
-    fn judge(&mut self, options: &[ConfigOption]) -> Result<ConfigureReply, Cause>;
+    fn evaluate_request(&mut self, options: &[ConfigOption]) -> Result<ConfigureReply, Cause>;
     /// Handles a Configure-Nak. `exhausted` is set once the peer has sent more than Max-Failure Naks.
-    fn naked(&mut self, options: &[ConfigOption], exhausted: bool) -> Result<(), Cause>;
+    fn apply_nak(&mut self, options: &[ConfigOption], exhausted: bool) -> Result<(), Cause>;
     /// Handles a Configure-Reject of these local options.
-    fn rejected(&mut self, options: &[ConfigOption]) -> Result<(), Cause>;
+    fn apply_reject(&mut self, options: &[ConfigOption]) -> Result<(), Cause>;
     /// Called when these options get a Reject instead of a Nak, because Max-Failure is reached. An error
     /// aborts the protocol.
     fn nak_becomes_reject(&mut self, _refused: &[ConfigOption]) -> Result<(), Cause> {
@@ -237,7 +237,7 @@ impl Negotiator {
         if !self.is_negotiating() {
             return Ok(ConfigureReply::Ack);
         }
-        let answer = options.judge(&requested).map_err(NegotiationError::Fatal)?;
+        let answer = options.evaluate_request(&requested).map_err(NegotiationError::Fatal)?;
         let ConfigureReply::Nak(wanted) = &answer else {
             return Ok(answer);
         };
@@ -310,7 +310,7 @@ impl Negotiator {
         self.naks_received = self.naks_received.saturating_add(1);
         let exhausted = self.naks_received > config.max_failure;
         options
-            .naked(&wanted, exhausted)
+            .apply_nak(&wanted, exhausted)
             .map_err(NegotiationError::Fatal)?;
         Ok(Event::NakOrReject)
     }
@@ -331,7 +331,7 @@ impl Negotiator {
             return Err(NegotiationError::Discard);
         }
         request.answered = true;
-        options.rejected(&refused).map_err(NegotiationError::Fatal)?;
+        options.apply_reject(&refused).map_err(NegotiationError::Fatal)?;
         Ok(Event::NakOrReject)
     }
 

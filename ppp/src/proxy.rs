@@ -42,7 +42,7 @@ impl Proxy {
         let (ours, auth) = validate_sent_options(self.last_sent.as_deref()?, config)?;
         let received = parse_options(self.last_received.as_deref()?).ok()?;
         let mut options = LcpOptions::agreed(config, random, ours, LcpParams::default(), auth);
-        match options.judge(&received) {
+        match options.evaluate_request(&received) {
             Ok(ConfigureReply::Ack) => Some(options),
             Ok(ConfigureReply::Nak(_) | ConfigureReply::Reject(_)) | Err(_) => None,
         }

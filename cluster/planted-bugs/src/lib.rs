@@ -95,7 +95,7 @@ pub enum Bug {
 
 impl Bug {
     /// Returns whether the bug shows only during a long loss of the quorum (ride-through).
-    pub fn is_of_ride_through(self) -> bool {
+    pub fn affects_ride_through(self) -> bool {
         matches!(
             self,
             Self::NsOnlyFromRow | Self::TunnelsNotPaused | Self::SkipOnFirstCopy | Self::NoAudit
@@ -103,7 +103,7 @@ impl Bug {
     }
 
     /// Returns whether only the checks of billing and of leaked state can find the bug.
-    pub fn is_of_billing(self) -> bool {
+    pub fn affects_billing(self) -> bool {
         matches!(
             self,
             Self::CountersNotPassedOn | Self::CountedTwice | Self::BilledNotShared | Self::RecordsKept
@@ -111,7 +111,7 @@ impl Bug {
     }
 
     /// Returns whether the bug shows only when a node loses its routes to the LACs or the core.
-    pub fn is_of_ways(self) -> bool {
+    pub fn affects_reachability(self) -> bool {
         matches!(
             self,
             Self::LostWayUnsaid | Self::DoubtUnsaid | Self::AnnouncedRegardless

@@ -352,14 +352,14 @@ impl XdpPlanner {
                 self.changes
                     .push(MapUpdate::Ids(key.to_be_bytes(), Some(pair * 2)));
                 if let Some(circuit) = self.table.circuits().get(ids) {
-                    self.circuits.name(circuit, &ways, &mut self.changes);
+                    self.circuits.add_keys(circuit, &ways, &mut self.changes);
                 }
                 self.taken.insert(key, InstalledSession { pair, digest, shared });
             }
             None if before.is_some() => self.changes.push(MapUpdate::Ids(key.to_be_bytes(), None)),
             None => {}
         }
-        before.inspect(|taken| self.circuits.forget(taken.pair, &mut self.changes))
+        before.inspect(|taken| self.circuits.remove_keys(taken.pair, &mut self.changes))
     }
 
     fn allocate_pair(&mut self) -> Option<u32> {

@@ -101,9 +101,9 @@ fn image_files(program: &Path) -> Result<FileTree> {
         ("run/bird", 0o755),
         ("etc/holdfast", 0o750),
     ] {
-        tree.folder(path, mode, USER);
+        tree.directory(path, mode, USER);
     }
-    tree.folder("tmp", 0o1777, 0);
+    tree.directory("tmp", 0o1777, 0);
     tree.text("usr/share/doc/holdfast/LICENCES", licences::texts(&libraries));
     tree.text(
         "usr/share/doc/holdfast/bill-of-materials.cdx.json",

@@ -84,7 +84,7 @@ pub fn read(files: &mut Files<'_, '_>, draft: &mut Draft) -> Result<(), SourceEr
         .more(POOL_FILE)?
         .map(|lines| pool::ranges(&lines, &variables, draft));
     settings::convert_variables(variables, ranges, forwards, throttles, draft);
-    lists.into_values().for_each(|list| list.carry_over(draft));
+    lists.into_values().for_each(|list| list.add_to_draft(draft));
     draft.suggestions.extend(bgp.suggestion());
     if let Ok(lines) = files.more(USERS_FILE)? {
         accounts(&lines, draft);

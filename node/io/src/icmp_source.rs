@@ -57,7 +57,7 @@ impl AcceptedSources {
 
     /// Returns the source address for an ICMP error to `to` that is written to the TUN device, whose address
     /// is `device`. Returns `None` if the kernel would accept no local address.
-    pub fn towards(self, to: IpAddr, device: Ipv4Addr) -> Option<IpAddr> {
+    pub fn source_for(self, to: IpAddr, device: Ipv4Addr) -> Option<IpAddr> {
         match (self, to) {
             (Self::Nothing, IpAddr::V4(_)) => None,
             (Self::Device, IpAddr::V4(_)) => Some(device.into()),
@@ -90,14 +90,14 @@ mod tests {
         for address in ["127.0.0.1", "::1"] {
             let address: IpAddr = address.parse().expect("an address");
             assert_eq!(source_address_for(address), Some(address));
-            assert_eq!(AcceptedSources::All.towards(address, DEVICE), Some(address));
+            assert_eq!(AcceptedSources::All.source_for(address, DEVICE), Some(address));
         }
     }
 
     #[test]
     fn ipv4_source_is_limited_to_addresses_that_the_kernel_accepts() {
         let to = IpAddr::from([127, 0, 0, 1]);
-        assert_eq!(AcceptedSources::Nothing.towards(to, DEVICE), None);
-        assert_eq!(AcceptedSources::Device.towards(to, DEVICE), Some(DEVICE.into()));
+        assert_eq!(AcceptedSources::Nothing.source_for(to, DEVICE), None);
+        assert_eq!(AcceptedSources::Device.source_for(to, DEVICE), Some(DEVICE.into()));
     }
 }

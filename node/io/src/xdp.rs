@@ -289,7 +289,7 @@ impl FastPath {
 
     /// Applies a table update to the BPF maps. Must be called before the packet threads get the update.
     pub(super) fn update(&self, update: TableUpdate) {
-        if let Some(update) = self.shared.backlog.keep(update) {
+        if let Some(update) = self.shared.backlog.enqueue(update) {
             self.shared.update(update);
         }
     }
@@ -458,7 +458,7 @@ impl FastPath {
     /// Returns the XDP program's packet counters.
     pub fn counted(&self) -> OutcomeCounters {
         let state = self.shared.state();
-        state.map_or_else(OutcomeCounters::default, |state| state.kernel.counted())
+        state.map_or_else(OutcomeCounters::default, |state| state.kernel.outcome_counts())
     }
 }
 
@@ -545,14 +545,14 @@ impl FastPathInner {
             // Renew first, so that the program is never attached without a lease.
             self.renew();
             follower.note_trunks(lock(&self.usable_trunks).clone());
-            if let Some(standing) = follower.look(&self.active_addresses()?, resets) {
+            if let Some(standing) = follower.poll(&self.active_addresses()?, resets) {
                 self.needs_hooks_held
                     .store(follower.resets_on_detach(), Ordering::Relaxed);
-                *lock(&self.hooks) = follower.hooks();
+                *lock(&self.hooks) = follower.bpf_links();
                 self.publish(standing);
             }
         }
-        Some(follower.pause())
+        Some(follower.poll_interval())
     }
 
     /// Collects the active LAC and subscriber addresses. The `awaits_` flags are set under the lock that
@@ -624,7 +624,7 @@ impl MapState {
             if self.is_broken {
                 return;
             }
-            if let Err(error) = self.kernel.carry_out(&change) {
+            if let Err(error) = self.kernel.apply(&change) {
                 tracing::error!(target: LOG_TARGET, %error, "the fast path is off: the kernel rejected an eBPF map update");
                 self.is_broken = true;
                 let _ = self.kernel.set_lease(0);

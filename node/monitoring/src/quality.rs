@@ -182,15 +182,15 @@ impl Listener for Quality {
     fn on_message(&self, from: NodeId, message: &[u8]) {
         let is_taken = match Message::parse(message) {
             Some(Message::Claims(claims)) => {
-                lock(&self.claims).take(holdfast_io::clock::since_boot(), from, claims);
+                lock(&self.claims).receive(holdfast_io::clock::since_boot(), from, claims);
                 true
             }
             Some(Message::Dropped(())) => {
                 lock(&self.claims).note_drops(holdfast_io::clock::since_boot(), from);
                 true
             }
-            Some(Message::Question(question)) => self.exchange.take_question(from, question),
-            Some(Message::Answer(answer)) => self.exchange.take_answer(from, answer),
+            Some(Message::Question(question)) => self.exchange.queue_query(from, question),
+            Some(Message::Answer(answer)) => self.exchange.deliver_reply(from, answer),
             Some(Message::Chunk(chunk)) => self.events.try_send(writer::Event::Chunk(from, chunk)).is_ok(),
             Some(Message::Receipt(receipt)) => self
                 .events

@@ -14,6 +14,6 @@ use super::{CliError, output};
 fn run_in_pod(work: impl AsyncFnOnce(&KubernetesClient) -> Result<String, String>) -> Result<(), CliError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| CliError::Failure(error.to_string()))?;
-    let done = runtime.block_on(async { work(&KubernetesClient::of_pod()?).await });
+    let done = runtime.block_on(async { work(&KubernetesClient::from_pod_environment()?).await });
     output::print(done.map_err(CliError::Failure)?)
 }

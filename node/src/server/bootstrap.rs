@@ -92,7 +92,7 @@ async fn wait_for_decision(
     let until = Instant::now() + RECONNECT_INTERVAL;
     loop {
         let finding = decide(me, others, &heard.snapshot());
-        waits.say(finding.wait_reason(me));
+        waits.set_wait_reason(finding.wait_reason(me));
         if finding == BootstrapDecision::HasLost {
             let knock = JoinRequest { boot, has_lost: true };
             peers.order_all(&knock.encode());

@@ -99,7 +99,7 @@ impl ManagementEndpoints {
     }
 
     /// Awaits a startup step, and meanwhile answers requests on the control socket with the startup status.
-    pub async fn during<T>(&self, step: impl Future<Output = T>) -> T {
+    pub async fn serve_during<T>(&self, step: impl Future<Output = T>) -> T {
         tokio::select! {
             done = step => done,
             never = startup_status::serve_control_socket(&self.listener, self.waits.clone(), self.metrics.clone()) => match never {},

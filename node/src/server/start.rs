@@ -156,7 +156,7 @@ impl Node {
         let front = Arc::new(ManagementEndpoints::open(&config, &metrics).await?);
         let stored = (log, promoted.is_some());
         let entering = enter_cluster(&config, boot, stored, &table, &senders, &metrics, &front);
-        let (mut replica, members) = front.during(entering).await?;
+        let (mut replica, members) = front.serve_during(entering).await?;
         let finalization = Finalization::open(&config, &mut replica);
         let is_alone = members.is_none() || replica.members().all().into_iter().eq([config.node.id]);
         let mut claim = call.claim(&config, kernel_setup::fast_path_lingers(&config), is_alone);
@@ -231,7 +231,7 @@ impl Node {
         }
         protected_addresses::install_initial(&common, replica.table()).await;
         let rebuild = || forwarding.rebuild(clock::since_boot(), replica.table());
-        front.during(report_panic(&front, rebuild)).await?;
+        front.serve_during(report_panic(&front, rebuild)).await?;
         promoted.unwrap_or_default().restore(&common.directory);
         let deposit = own.map(|own| Deposit::start(own, claim, dataplane.clone()));
         let deposit = deposit.transpose().map_err(StartError::Keeper)?;
@@ -250,17 +250,17 @@ impl Node {
             .accounting
             .set_interval(interim_interval_s(&config));
         let table = || TableEngine::new(&table_end, replica, forwarding, inputs);
-        let table = front.during(report_panic(&front, table)).await?;
+        let table = front.serve_during(report_panic(&front, table)).await?;
         let thread = TableThread::start(table_end, table, dataplane.clone(), membership, &pulses)?;
         front.waits.allow_promotion(config.clone(), common.table.clone());
         let table_thread = watch_table(thread, stop)?;
         front
-            .during(take_groups(&config, &common.table, members.as_ref(), &front))
+            .serve_during(take_groups(&config, &common.table, members.as_ref(), &front))
             .await?;
         let outlook = Arc::default();
         let protecting = protected_addresses::start(common.clone(), Arc::clone(&outlook)).await;
         // Before any actor can change the table, and before the counters are read.
-        front.during(take_over_fast_path(deposit.clone())).await?;
+        front.serve_during(take_over_fast_path(deposit.clone())).await?;
         tokio::task::spawn_blocking(move || dataplane.fast().map(FastPath::catch_up));
         let checkpoint = Arc::new(CounterCheckpoint::load(common.clone()));
         let quality = Quality::start(common.clone())?;
@@ -340,9 +340,9 @@ fn resources_for_keeper(
 async fn attach_at_start(dataplane: &Dataplane, front: &ManagementEndpoints) {
     if dataplane.fast().is_some_and(FastPath::may_reset_at_start) {
         front
-            .during(link_resets::attach(dataplane, |text| front.waits.say(Some(text))))
+            .serve_during(link_resets::attach(dataplane, |text| front.waits.set_wait_reason(Some(text))))
             .await;
-        front.waits.say(None);
+        front.waits.set_wait_reason(None);
     }
 }
 
@@ -447,7 +447,7 @@ async fn enter_cluster(
     let members =
         join::connect_to_members(config, boot, remembered.clone(), table, shards, lineage, metrics)?;
     if let Some(members) = &members {
-        front.waits.know(members.clone());
+        front.waits.set_members(members.clone());
         transport.connect(members.peers().clone());
         let memory = LocalLogState::of(&remembered, replica.last_index() == 0, joins);
         // Skip the check after a promotion: the other members were just found to be down, and traffic pauses

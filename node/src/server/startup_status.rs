@@ -54,7 +54,7 @@ impl StartupStatus {
 
     /// Sets and logs the reason for waiting. With `None`, the reason is derived from the state of the
     /// members.
-    pub fn say(&self, text: Option<String>) {
+    pub fn set_wait_reason(&self, text: Option<String>) {
         let is_news = self.said.load().as_deref() != text.as_ref();
         if let Some(text) = text.as_ref().filter(|_| is_news) {
             tracing::warn!(target: LOG_TARGET, "{text}");
@@ -64,7 +64,7 @@ impl StartupStatus {
         }
     }
 
-    pub fn know(&self, members: Arc<Members>) {
+    pub fn set_members(&self, members: Arc<Members>) {
         let _ = self.members.set(members);
     }
 

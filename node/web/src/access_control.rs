@@ -140,7 +140,7 @@ impl WebState {
             Ok(caller) => self.limit_rate(&self.limits.accounts, &caller.account.name)?,
             // Customers share the address of their portal, so only invalid links are charged to that address.
             Err(_) if access.client == ClientKind::Customer => {}
-            Err(_) => self.limit_stranger(connection.client)?,
+            Err(_) => self.limit_unauthenticated(connection.client)?,
         }
         let (body, is_query) = (self.read_body(body).await?, parts.method.is_safe());
         let Some(role) = access.role else {
@@ -228,7 +228,7 @@ impl WebState {
     }
 
     /// Rate-limits an unauthenticated request by its source address.
-    pub fn limit_stranger(&self, client: IpAddr) -> Result<()> {
+    pub fn limit_unauthenticated(&self, client: IpAddr) -> Result<()> {
         self.limit_rate(&self.limits.strangers, client_network(client))
     }
 
@@ -301,7 +301,7 @@ impl WebState {
     }
 
     /// Acquires one of the limited permits for event streams.
-    pub fn place_for_stream(&self) -> Result<OwnedSemaphorePermit> {
+    pub fn acquire_stream_permit(&self) -> Result<OwnedSemaphorePermit> {
         self.limits.streams.clone().try_acquire_owned().map_err(|_| {
             self.metrics().hit(Limit::WebStreams);
             Failure::new(

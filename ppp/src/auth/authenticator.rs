@@ -40,7 +40,7 @@ enum AuthState {
     /// Waiting for the peer's PAP request or CHAP response.
     Waiting,
     /// The application is verifying the request with this identifier.
-    Judging {
+    Verifying {
         id: u8,
     },
     Answered(SentAuthReply),
@@ -94,7 +94,7 @@ impl Authenticator {
     /// Creates the state for proxy authentication. The LAC has already collected the credentials, so only the
     /// reply remains to be sent.
     pub(crate) fn proxied(method: AuthMethod, id: u8) -> Self {
-        let stage = AuthState::Judging { id };
+        let stage = AuthState::Verifying { id };
         Self {
             method,
             id,
@@ -127,7 +127,7 @@ impl Authenticator {
     pub(crate) fn into_sent_reply(self) -> Option<SentAuthReply> {
         match self.stage {
             AuthState::Answered(answered) => Some(answered),
-            AuthState::Waiting | AuthState::Judging { .. } => None,
+            AuthState::Waiting | AuthState::Verifying { .. } => None,
         }
     }
 
@@ -138,7 +138,7 @@ impl Authenticator {
     /// Returns the identifier of the request that is being verified, if any.
     pub(crate) fn pending_request_id(&self) -> Option<u8> {
         match self.stage {
-            AuthState::Judging { id } => Some(id),
+            AuthState::Verifying { id } => Some(id),
             AuthState::Waiting | AuthState::Answered(_) => None,
         }
     }
@@ -151,7 +151,7 @@ impl Authenticator {
     pub(crate) fn repeat_answer(&self) -> Option<Vec<u8>> {
         match &self.stage {
             AuthState::Answered(answered) => Some(self.encode_answer(answered)),
-            AuthState::Waiting | AuthState::Judging { .. } => None,
+            AuthState::Waiting | AuthState::Verifying { .. } => None,
         }
     }
 
@@ -169,12 +169,12 @@ impl Authenticator {
         let any_id = self.method == AuthMethod::Pap;
         match &mut self.stage {
             AuthState::Waiting => {}
-            AuthState::Judging { id } | AuthState::Answered(SentAuthReply { id, .. })
+            AuthState::Verifying { id } | AuthState::Answered(SentAuthReply { id, .. })
                 if !any_id && *id != packet.id =>
             {
                 return AuthPacketOutcome::Nothing;
             }
-            AuthState::Judging { id } => {
+            AuthState::Verifying { id } => {
                 *id = packet.id;
                 return AuthPacketOutcome::Pending;
             }
@@ -188,7 +188,7 @@ impl Authenticator {
         let Some(request) = self.read_request(packet) else {
             return AuthPacketOutcome::Nothing;
         };
-        self.stage = AuthState::Judging { id: packet.id };
+        self.stage = AuthState::Verifying { id: packet.id };
         self.deadline = None;
         AuthPacketOutcome::Request(Box::new(request))
     }
@@ -228,7 +228,7 @@ impl Authenticator {
     /// failure.
     pub(crate) fn answer(&mut self, verdict: &Verdict) -> (Vec<u8>, bool) {
         let id = match self.stage {
-            AuthState::Judging { id } | AuthState::Answered(SentAuthReply { id, .. }) => id,
+            AuthState::Verifying { id } | AuthState::Answered(SentAuthReply { id, .. }) => id,
             AuthState::Waiting => unreachable!("a verdict follows a request"),
         };
         let (good, data) = match (self.method, verdict) {

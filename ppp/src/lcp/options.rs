@@ -237,7 +237,7 @@ impl OptionHandling for LcpOptions {
         options
     }
 
-    fn judge(&mut self, options: &[ConfigOption]) -> Result<ConfigureReply, Cause> {
+    fn evaluate_request(&mut self, options: &[ConfigOption]) -> Result<ConfigureReply, Cause> {
         let mut peer = LcpParams::default();
         let (mut naked, mut rejected) = (Vec::new(), Vec::new());
         for option in options {
@@ -260,7 +260,7 @@ impl OptionHandling for LcpOptions {
         Ok(ConfigureReply::Ack)
     }
 
-    fn naked(&mut self, options: &[ConfigOption], exhausted: bool) -> Result<(), Cause> {
+    fn apply_nak(&mut self, options: &[ConfigOption], exhausted: bool) -> Result<(), Cause> {
         for option in options {
             match option.kind {
                 // Omit the option if the peer keeps sending Naks for it.
@@ -282,7 +282,7 @@ impl OptionHandling for LcpOptions {
         self.change_auth(&proposals)
     }
 
-    fn rejected(&mut self, options: &[ConfigOption]) -> Result<(), Cause> {
+    fn apply_reject(&mut self, options: &[ConfigOption]) -> Result<(), Cause> {
         for option in options {
             match option.kind {
                 lcp_option::MRU => {

@@ -70,7 +70,7 @@ impl PhaseMachine {
             SupplicantOutcome::Nothing => return,
             SupplicantOutcome::Say => return self.send_credentials(shared),
             // Ignore a duplicate success reply, which some servers send, and a success reply on an open link.
-            SupplicantOutcome::Accepted if self.phase != Phase::Authenticate || self.judging.is_some() => {
+            SupplicantOutcome::Accepted if self.phase != Phase::Authenticate || self.pending_auth.is_some() => {
                 return;
             }
             SupplicantOutcome::Accepted => return self.finish_client_auth(shared),

@@ -289,10 +289,10 @@ impl PhaseMachine {
         if layer.withheld.is_some() && layer.refused.contains(packet) {
             return shared.outputs.count(Counter::RequestRepeated);
         }
-        let judged = layer
+        let evaluated = layer
             .negotiator
             .evaluate_request(packet, &mut layer.options, &shared.config);
-        match judged {
+        match evaluated {
             Ok(answer @ ConfigureReply::Ack) if shared.config.calling.is_some() => {
                 layer.acknowledged = Some((packet.id, request_hash(packet.data)));
                 self.run_ncp(now, at, shared, |layer, run| {

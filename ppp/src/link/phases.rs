@@ -54,7 +54,7 @@ pub(super) struct PhaseMachine {
     /// Set until an NCP frame from the peer shows that the authentication reply has arrived.
     pub(super) answer_unconfirmed: bool,
     /// The serial of the authentication request that the application is verifying.
-    pub(super) judging: Option<u32>,
+    pub(super) pending_auth: Option<u32>,
     pub(super) user: Vec<u8>,
     /// Present while MPPE is being negotiated. `ncps` stays empty during that time.
     pub(super) ccp: Option<CcpNegotiation>,
@@ -81,7 +81,7 @@ impl PhaseMachine {
             auth: None,
             supplicant: None,
             answer_unconfirmed: false,
-            judging: None,
+            pending_auth: None,
             user: Vec::new(),
             ccp: None,
             ncps: Vec::new(),
@@ -448,7 +448,7 @@ impl PhaseMachine {
         self.auth = None;
         self.supplicant = None;
         self.answer_unconfirmed = false;
-        self.judging = None;
+        self.pending_auth = None;
         self.user.clear();
         shared.keepalive.stop();
         shared.data_seen = false;

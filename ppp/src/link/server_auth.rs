@@ -58,7 +58,7 @@ impl PhaseMachine {
 
     fn submit_auth_request(&mut self, request: Box<AuthRequest>, shared: &mut LinkState) {
         let serial = shared.next_serial();
-        self.judging = Some(serial);
+        self.pending_auth = Some(serial);
         self.user.clone_from(&request.name);
         shared.outputs.push(Output::Authenticate { serial, request });
     }
@@ -86,7 +86,7 @@ impl PhaseMachine {
     }
 
     pub(super) fn awaits_verdict(&self, serial: u32) -> bool {
-        self.phase == Phase::Authenticate && self.judging == Some(serial)
+        self.phase == Phase::Authenticate && self.pending_auth == Some(serial)
     }
 
     pub(super) fn handle_verdict(
@@ -99,7 +99,7 @@ impl PhaseMachine {
         if !self.awaits_verdict(serial) {
             return;
         }
-        self.judging = None;
+        self.pending_auth = None;
         let good = match &mut self.auth {
             Some(auth) => {
                 let (reply, good) = auth.answer(verdict);

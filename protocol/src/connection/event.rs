@@ -13,7 +13,7 @@ pub enum Event {
     /// The tunnel is open for calls. `Connection::peer` describes the peer.
     Established,
     /// The tunnel and all its calls are closed. The calls get no separate events. The connection keeps
-    /// acknowledging messages until `SuiteResult`.
+    /// acknowledging messages until `Finished`.
     Closed(CloseReason),
     /// The connection no longer sends or receives anything, and can be dropped.
     Finished,

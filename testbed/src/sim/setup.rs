@@ -91,7 +91,7 @@ impl Setup {
     /// otherwise two and a witness, or five.
     pub fn of_seed(seed: u64, nodes: Option<u64>, minutes: u64, bug: Option<Bug>) -> Self {
         let setup = Self::with_short_faults(seed, nodes, minutes, bug);
-        match setup.nodes > 1 && bug.map_or(seed % 16 == 15, Bug::is_of_ride_through) {
+        match setup.nodes > 1 && bug.map_or(seed % 16 == 15, Bug::affects_ride_through) {
             true => setup.with_outages(),
             false => setup,
         }
@@ -133,7 +133,7 @@ impl Setup {
         let mut dice_of_ways = SimRng::new(seed, 7);
         let crowded = dice_of_pool.happens(300) || bug == Some(Bug::BlockLeasedTwice);
         // Planted bugs unrelated to reachability are found in fewer seeds without link faults.
-        let wayward = bug.map_or(dice_of_ways.happens(700), Bug::is_of_ways);
+        let wayward = bug.map_or(dice_of_ways.happens(700), Bug::affects_reachability);
         Self {
             seed,
             nodes,
@@ -183,7 +183,7 @@ impl Setup {
                     bug,
                     Some(Bug::AcceptRemembered | Bug::RejectIgnored | Bug::PrefixConflictUnchecked)
                 ),
-            billing: bug.map_or(seed % 3 == 2, Bug::is_of_billing),
+            billing: bug.map_or(seed % 3 == 2, Bug::affects_billing),
             bug,
             trace: None,
         }

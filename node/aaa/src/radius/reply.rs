@@ -153,7 +153,7 @@ fn read_accept<'a>(packet: &Packet<'a>, asked: &AccessRequestInfo<'_>) -> Parsed
             {
                 Outcome::Ignored(SWITCHED)
             }
-            (Action::Network(kind), _) => network.take(place, &item.value, kind, &mut profile),
+            (Action::Network(kind), _) => network.apply(place, &item.value, kind, &mut profile),
             (Action::Mppe(kind), _) => mppe.add_attribute(place, &item.value, kind),
             (_, Some(outcome)) => outcome,
             (Action::Unsupported(kind), None) => unsupported::outcome(item, kind),

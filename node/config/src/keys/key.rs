@@ -38,7 +38,7 @@ pub struct Key<T> {
 
 /// A single value that the field's type parses.
 pub fn value<T: Scalar + Field>() -> Key<T> {
-    converted(identity).shown(|value: &T| value.show().unwrap_or_else(|| format!("{value:?}")))
+    converted(identity).formatted_with(|value: &T| value.show().unwrap_or_else(|| format!("{value:?}")))
 }
 
 /// A single value that the type `S` parses.
@@ -48,7 +48,7 @@ pub fn converted<S: Scalar + 'static, T: Field>(convert: fn(S) -> T) -> Key<T> {
 
 /// A string that the type `S` validates.
 pub fn text<S: Scalar + 'static>(convert: fn(S) -> String) -> Key<String> {
-    converted(convert).shown(String::clone)
+    converted(convert).formatted_with(String::clone)
 }
 
 /// A name of at most `BYTES` bytes.
@@ -83,14 +83,14 @@ where
 pub fn duration(range: RangeInclusive<Duration>) -> Key<Duration> {
     let kind = Kind::Duration(*range.start(), *range.end());
     Key::new(kind, move |s, key| s.duration(key, range.clone()))
-        .shown(|time| crate::values::duration::format(*time))
+        .formatted_with(|time| crate::values::duration::format(*time))
 }
 
 /// A duration that is written as a number of seconds, in this range.
 pub fn seconds(range: RangeInclusive<u64>) -> Key<Duration> {
     number(range)
         .map(Duration::from_secs)
-        .shown(|time| time.as_secs().to_string())
+        .formatted_with(|time| time.as_secs().to_string())
 }
 
 /// A secret, and a second key `file_key` that names a file with the secret instead. `what` names the secret in
@@ -144,7 +144,7 @@ impl<T: Field> Key<T> {
             ..Key::new(Kind::Text, move |s, key| read(s, key).map(Some))
         };
         key.unset(meaning, None)
-            .shown(move |value| value.as_ref().map_or_else(|| "not set".to_owned(), &show))
+            .formatted_with(move |value| value.as_ref().map_or_else(|| "not set".to_owned(), &show))
     }
 
     /// A missing key is `value`, which the rules of the section may replace. The manual shows
@@ -169,7 +169,7 @@ impl<T: Field> Key<T> {
         Self {
             read: Box::new(move |s, key| {
                 if !s.has(key) && !alternative.is_some_and(|key| s.has(key)) {
-                    s.mistake(key, MISSING);
+                    s.add_error(key, MISSING);
                 }
                 read(s, key)
             }),
@@ -220,7 +220,7 @@ impl<T: Field> Key<T> {
     }
 
     /// Sets how the report of a reload formats the value.
-    pub fn shown(mut self, show: impl Fn(&T) -> String + Send + Sync + 'static) -> Self {
+    pub fn formatted_with(mut self, show: impl Fn(&T) -> String + Send + Sync + 'static) -> Self {
         self.show = Box::new(show);
         self
     }

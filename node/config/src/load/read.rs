@@ -189,7 +189,7 @@ impl<'r> Section<'r> {
     }
 
     /// Reads a secret from a file.
-    pub fn secret_of(&self, path: &Path) -> Result<Secret, String> {
+    pub fn secret_from_file(&self, path: &Path) -> Result<Secret, String> {
         let (whole, secret) = self.reader.secrets.read(path);
         self.reader.secrets_read.borrow_mut().push(whole);
         secret
@@ -201,12 +201,12 @@ impl<'r> Section<'r> {
     }
 
     /// Records an error for a key of this table.
-    pub fn mistake(&self, key: &str, text: impl Into<String>) {
+    pub fn add_error(&self, key: &str, text: impl Into<String>) {
         self.reader.mistake(&self.path_of(key), text);
     }
 
     /// Records an error at a key of this table, and discards an earlier error at that key.
-    pub fn replace_mistake(&self, key: &str, text: &str) {
+    pub fn replace_error(&self, key: &str, text: &str) {
         self.reader
             .mistakes
             .borrow_mut()
@@ -240,7 +240,7 @@ impl<'r> Section<'r> {
             None => Map::new(),
             Some(ValueKind::Table(values)) => values,
             Some(other) => {
-                self.mistake(
+                self.add_error(
                     key,
                     format!("must be a section, [{key}], not {}", kind_name(&other)),
                 );
@@ -270,7 +270,7 @@ impl<'r> Section<'r> {
             None => Vec::new(),
             Some(ValueKind::Array(values)) => values,
             Some(other) => {
-                self.mistake(
+                self.add_error(
                     key,
                     format!("must be written as [[{key}]], not as {}", kind_name(&other)),
                 );
@@ -306,7 +306,7 @@ impl<'r> Section<'r> {
             Ok(value) if range.contains(&value) => Some(value),
             _ => {
                 let (low, high) = range.into_inner();
-                self.mistake(key, format!("{number} is out of range: {low} to {high}"));
+                self.add_error(key, format!("{number} is out of range: {low} to {high}"));
                 None
             }
         }
@@ -319,7 +319,7 @@ impl<'r> Section<'r> {
             return Some(value);
         }
         let [value, low, high] = [value, *range.start(), *range.end()].map(duration::format);
-        self.mistake(key, format!("{value} is out of range: {low} to {high}"));
+        self.add_error(key, format!("{value} is out of range: {low} to {high}"));
         None
     }
 
@@ -337,7 +337,7 @@ impl<'r> Section<'r> {
                     .collect()
             }
             other => {
-                self.mistake(key, format!("must be a list, [...], not {}", kind_name(&other)));
+                self.add_error(key, format!("must be a list, [...], not {}", kind_name(&other)));
                 return None;
             }
         };
@@ -366,7 +366,7 @@ impl<'r> Section<'r> {
                 None if self.known.is_empty() => "unknown key".to_owned(),
                 None => format!("unknown key; valid keys: {}", self.known.join(", ")),
             };
-            self.mistake(key, hint);
+            self.add_error(key, hint);
         }
     }
 

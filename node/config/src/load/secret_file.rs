@@ -44,14 +44,14 @@ impl Section<'_> {
             return here;
         };
         if is_here {
-            self.mistake(
+            self.add_error(
                 file_key,
                 format!("cannot be set together with {key}; remove one of the two"),
             );
             return here;
         }
-        let read = self.secret_of(Path::new(&path));
-        read.map_err(|text| self.mistake(file_key, text)).ok()
+        let read = self.secret_from_file(Path::new(&path));
+        read.map_err(|text| self.add_error(file_key, text)).ok()
     }
 }
 

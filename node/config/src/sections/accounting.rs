@@ -25,7 +25,7 @@ pub(crate) fn accounting_rules(config: &mut AccountingConfig, s: &Section<'_>) {
     let interim_interval = config.interim_interval;
     if !interim_interval.is_zero() && interim_interval < INTERIM_MIN {
         let [given, least] = [interim_interval, INTERIM_MIN].map(duration::format);
-        s.mistake(
+        s.add_error(
             "interim_interval",
             format!("{given} is too short; use at least {least}, or \"0s\" to disable Interim-Updates"),
         );

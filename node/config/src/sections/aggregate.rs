@@ -138,7 +138,7 @@ pub(crate) fn aggregate_rules(aggregate: &mut AggregateConfig, s: &Section<'_>) 
         .iter()
         .any(|realm| realm.contains('@') || realm.is_empty())
     {
-        s.mistake(
+        s.add_error(
             "realms",
             "each realm must be the part of a user name after the @, without the @",
         );

@@ -14,7 +14,7 @@ section! {
         /// They have no effect, never cause a login to be rejected, and are not reported.
         ignored: Vec<AttributeName> = list().named("ignore_attributes")
             .example("ERX-Virtual-Router-Name, ip:vrf-id, 26.14988.19").default("")
-            .shown(|names| format!("[{}]", names.iter().map(AttributeName::to_string).collect::<Vec<_>>().join(", "))),
+            .formatted_with(|names| format!("[{}]", names.iter().map(AttributeName::to_string).collect::<Vec<_>>().join(", "))),
         /// The `[[rate_attribute]]` sections.
         rates: Vec<RateAttribute> = no_key(),
     }
@@ -45,20 +45,20 @@ impl AttributeSettings {
 /// Checks `ignore_attributes` of `aaa`, and adds the `[[rate_attribute]]` sections.
 pub(crate) fn complete(settings: &mut AttributeSettings, aaa: &Section<'_>, rates: Vec<Section<'_>>) {
     if settings.ignored.len() > ENTRIES_MAX {
-        aaa.mistake("ignore_attributes", format!("has more than {ENTRIES_MAX} names"));
+        aaa.add_error("ignore_attributes", format!("has more than {ENTRIES_MAX} names"));
         settings.ignored.truncate(ENTRIES_MAX);
     }
     for section in rates {
         section.read_with(|rate: &mut RateAttribute, s| {
             if settings.ignores(&rate.name) {
-                s.mistake(
+                s.add_error(
                     "name",
                     "is also in [aaa] ignore_attributes; remove one of the two",
                 );
             }
             match settings.rates.len() < ENTRIES_MAX {
                 true => settings.rates.push(rate.clone()),
-                false => s.mistake(
+                false => s.add_error(
                     "name",
                     format!("there are more than {ENTRIES_MAX} [[rate_attribute]] sections"),
                 ),

@@ -168,14 +168,14 @@ impl Scalar for Portal {
 
 pub(crate) fn filter_rules(filter: &mut FilterConfig, s: &Section<'_>) {
     if !s.has("rules") {
-        s.mistake("rules", "is missing; use [] to permit all traffic");
+        s.add_error("rules", "is missing; use [] to permit all traffic");
     }
     let count = filter.rules.len();
     if count > RULES_MAX {
-        s.mistake("rules", format!("has {count} rules; the limit is {RULES_MAX}"));
+        s.add_error("rules", format!("has {count} rules; the limit is {RULES_MAX}"));
     }
     if s.has("answer") && filter.portal.is_some() {
-        s.mistake(
+        s.add_error(
             "answer",
             "has no effect with a portal: denied HTTP requests are redirected, and other denied packets get \
              an ICMP error",

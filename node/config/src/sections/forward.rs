@@ -84,20 +84,20 @@ impl Scalar for Endpoint {
 pub(crate) fn forward_rules(forward: &mut ForwardConfig, s: &Section<'_>) {
     let realms = &mut forward.realms;
     if realms.iter().any(|realm| realm.contains('@') || realm.is_empty()) {
-        s.mistake(
+        s.add_error(
             "realms",
             "each realm must be the part of a user name after the @, without the @",
         );
     }
     realms.iter_mut().for_each(|realm| realm.make_ascii_lowercase());
     if realms.is_empty() && forward.users.is_empty() && forward.lacs.is_empty() {
-        s.mistake(
+        s.add_error(
             "realms",
             "is missing; set realms, users or lacs to select the sessions to switch",
         );
     }
     if !(1..=ENDPOINTS_MAX).contains(&forward.endpoints.len()) {
-        s.mistake("endpoints", "must list from 1 to 16 LNSs");
+        s.add_error("endpoints", "must list from 1 to 16 LNSs");
     }
 }
 

@@ -17,7 +17,7 @@ section! {
         listen: Vec<SocketAddr> = list_of(|address: WithPort<PORT>| address.0).example("10.0.0.1:9701")
             .default(format!("127.0.0.1:{PORT}")).restart(),
         /// The files for HTTPS. With `None`, the endpoints use plain HTTP.
-        tls: Option<TlsFiles> = combined(TlsFiles::keys(), both_or_none).shown(show_files),
+        tls: Option<TlsFiles> = combined(TlsFiles::keys(), both_or_none).formatted_with(show_files),
     }
 }
 
@@ -36,7 +36,7 @@ section! {
 pub(crate) fn both_or_none(files: TlsFiles, s: &Section<'_>) -> Option<TlsFiles> {
     for (one, other) in [("certificate", "key"), ("key", "certificate")] {
         if s.has(one) && !s.has(other) {
-            s.mistake(other, format!("is missing; it is required when {one} is set"));
+            s.add_error(other, format!("is missing; it is required when {one} is set"));
         }
     }
     (s.is_set("certificate") && s.is_set("key")).then_some(files)

@@ -97,7 +97,7 @@ pub fn user(config: UserPrefixes, s: &Section<'_>) -> UserPrefixes {
         ("interface_id", config.interface_id.is_some()),
     ] {
         if set && !config.enabled {
-            s.mistake(key, "has no effect with ipv6 = false");
+            s.add_error(key, "has no effect with ipv6 = false");
         }
     }
     config

@@ -159,7 +159,7 @@ const CALLED_NUMBERS_MAX: usize = 1_024;
 
 pub(crate) fn lac_rules(lac: &mut LacConfig, s: &Section<'_>) {
     if !s.is_set("host_name") && lac.addresses.is_empty() {
-        s.mistake(
+        s.add_error(
             "host_name",
             "is missing; set host_name or addresses to select the LACs (host_name = \"*\" matches any LAC)",
         );
@@ -167,13 +167,13 @@ pub(crate) fn lac_rules(lac: &mut LacConfig, s: &Section<'_>) {
     if !s.is_set("require_challenge") {
         lac.require_challenge = lac.secret.is_some();
     } else if lac.require_challenge && lac.secret.is_none() {
-        s.mistake(
+        s.add_error(
             "require_challenge",
             "needs a secret to verify the LAC's challenge response",
         );
     }
     if !(1..=CALLED_NUMBERS_MAX).contains(&lac.called_numbers.len()) {
-        s.mistake(
+        s.add_error(
             "called_numbers",
             "must list from 1 to 1,024 patterns; to allow no number, set outgoing_calls = false",
         );

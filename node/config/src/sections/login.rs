@@ -124,16 +124,16 @@ impl LoginConfig {
 
 pub(crate) fn login_rules(config: &mut LoginConfig, s: &Section<'_>) {
     if !config.ipv4 && !config.ipv6 {
-        s.mistake(
+        s.add_error(
             "ipv4",
             "ipv4 and ipv6 are both false, so no subscriber could get online",
         );
     }
     if config.shared_users.len() > SHARED_USERS_MAX {
-        s.mistake("shared_users", format!("has more than {SHARED_USERS_MAX} names"));
+        s.add_error("shared_users", format!("has more than {SHARED_USERS_MAX} names"));
     }
     if config.default_realm.iter().any(|realm| realm.contains('@')) {
-        s.mistake(
+        s.add_error(
             "default_realm",
             "must not contain an @; write only the part after the @",
         );

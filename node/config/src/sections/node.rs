@@ -29,7 +29,7 @@ section! {
         name: String = name::<64>().example("lns-1").default("holdfast-1").restart(),
         /// The node's ID in its cluster. Never change it once the data directory contains data. The variable
         /// `HOLDFAST_NODE__ID` also accepts the name of a Kubernetes StatefulSet pod: `lns-0` is node 1.
-        id: NodeId = number(1..=u64::from(u32::MAX)).default(1).map(NodeId::new).shown(NodeId::to_string)
+        id: NodeId = number(1..=u64::from(u32::MAX)).default(1).map(NodeId::new).formatted_with(NodeId::to_string)
             .restart(),
         /// Directory for the session table and the Raft log, which let sessions survive a restart. Use a
         /// local disk, not tmpfs.
@@ -77,7 +77,7 @@ section! {
         /// The LAC-facing and core-facing interfaces that the [XDP fast path](fast-path.md) uses, at most 16.
         /// `[]` disables the fast path.
         fast_path: Option<Vec<String>> = list_of(|name: InterfaceName| name.0).example("eth1, eth2")
-            .example("").optional("detected from the routes").shown(show_fast_path).restart(),
+            .example("").optional("detected from the routes").formatted_with(show_fast_path).restart(),
     }
 }
 
@@ -100,11 +100,11 @@ section! {
         socket: PathBuf = value().example("/run/lns.sock").default(SOCKET).restart(),
         /// File mode of the control socket. `0600`: only the owner has access. `0660`: the owner and the
         /// group have access.
-        mode: u32 = converted(|mode: SocketMode| mode.0).default("0660").shown(|mode| format!("{mode:04o}"))
+        mode: u32 = converted(|mode: SocketMode| mode.0).default("0660").formatted_with(|mode| format!("{mode:04o}"))
             .restart(),
         /// The Unix group that owns the control socket. With mode `0660`, its members can control the node.
         group: Option<String> = name::<32>().example("netops").optional("the daemon's group")
-            .shown(|group| group.as_deref().unwrap_or("none").to_owned()).restart(),
+            .formatted_with(|group| group.as_deref().unwrap_or("none").to_owned()).restart(),
     }
 }
 
@@ -150,7 +150,7 @@ fn id_of_pod(name: &str) -> Option<NodeId> {
 
 pub(crate) fn tun_rules(tun: &mut TunConfig, s: &Section<'_>) {
     if tun.fast_path.iter().flatten().count() > FAST_INTERFACES_MAX {
-        s.mistake("fast_path", "lists more than 16 interfaces");
+        s.add_error("fast_path", "lists more than 16 interfaces");
     }
 }
 

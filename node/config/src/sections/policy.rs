@@ -151,7 +151,7 @@ pub(crate) fn policy_rules(policy: &mut PolicyConfig, s: &Section<'_>) {
         (policy.burst_down, "burst_down", policy.rate_down),
     ] {
         if burst > 0 && rate == 0 {
-            s.mistake(key, "has no effect without a rate limit in the same direction");
+            s.add_error(key, "has no effect without a rate limit in the same direction");
         }
     }
     line_rules(policy, s);
@@ -160,12 +160,12 @@ pub(crate) fn policy_rules(policy: &mut PolicyConfig, s: &Section<'_>) {
         (policy.idle_timeout, "idle_timeout"),
     ] {
         if timeout.subsec_nanos() > 0 {
-            s.mistake(key, "must be a whole number of seconds");
+            s.add_error(key, "must be a whole number of seconds");
         }
     }
     let count = policy.filters.len();
     if count > FILTERS_MAX {
-        s.mistake(
+        s.add_error(
             "filters",
             format!("has {count} names; the limit is {FILTERS_MAX}"),
         );
@@ -174,7 +174,7 @@ pub(crate) fn policy_rules(policy: &mut PolicyConfig, s: &Section<'_>) {
 
 fn line_rules(policy: &PolicyConfig, s: &Section<'_>) {
     if policy.follows_line() && policy.polices() {
-        s.mistake(
+        s.add_error(
             "rate_mode",
             "\"police\" would fill the queue of a line that is barely faster than the rate; remove it, or remove line_percent_up and line_percent_down",
         );
@@ -194,7 +194,7 @@ fn line_rules(policy: &PolicyConfig, s: &Section<'_>) {
         ),
     ] {
         if percent > 0 && rate == 0 {
-            s.mistake(
+            s.add_error(
                 key,
                 format!("would leave a session unlimited if its LAC reports no speed; also set {rate_key}"),
             );
@@ -205,7 +205,7 @@ fn line_rules(policy: &PolicyConfig, s: &Section<'_>) {
         (policy.line_overhead.is_some(), "line_overhead"),
     ] {
         if is_set && !policy.follows_line() {
-            s.mistake(key, "has no effect without line_percent_up or line_percent_down");
+            s.add_error(key, "has no effect without line_percent_up or line_percent_down");
         }
     }
 }

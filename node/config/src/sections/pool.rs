@@ -39,7 +39,7 @@ section! {
 pub(crate) fn pool_rules(pool: &mut PoolConfig, s: &Section<'_>) {
     let lists = ["prefixes", "link_prefixes", "delegated_prefixes"];
     if !lists.iter().any(|key| s.has(key)) {
-        s.mistake(
+        s.add_error(
             "prefixes",
             "is missing; a pool needs prefixes, link_prefixes or delegated_prefixes",
         );

@@ -23,7 +23,7 @@ section! {
         /// Authentication methods, in the order in which Holdfast offers them. `chap-md5`: CHAP with MD5 (RFC
         /// 1994). `ms-chap-v2`: MS-CHAPv2 (RFC 2759). `pap`: PAP (RFC 1334).
         auth: Vec<AuthMethod> = list().default("chap-md5, ms-chap-v2, pap")
-            .shown(|methods| methods.iter().copied().map(AuthMethod::name).collect::<Vec<_>>().join(", ")),
+            .formatted_with(|methods| methods.iter().copied().map(AuthMethod::name).collect::<Vec<_>>().join(", ")),
         /// Holdfast sends an LCP Echo-Request when it has received nothing from a subscriber for this long.
         /// `"0s"` disables Echo-Requests.
         echo_interval: Duration = duration(Duration::ZERO..=HOUR).default("30s"),
@@ -74,21 +74,21 @@ choices! {
 pub(crate) fn ppp_rules(ppp: &mut PppConfig, s: &Section<'_>) {
     check_auth(s, &ppp.auth);
     if ppp.dns.len() > 2 {
-        s.mistake("dns", "has more than 2 DNS servers, the limit of IPCP");
+        s.add_error("dns", "has more than 2 DNS servers, the limit of IPCP");
     }
     if ppp.dns6.len() > DNS6_MAX {
-        s.mistake("dns6", format!("has more than {DNS6_MAX} DNS servers"));
+        s.add_error("dns6", format!("has more than {DNS6_MAX} DNS servers"));
     }
 }
 
 /// Checks the key `auth` of `[ppp]` or of a `[[lac]]`.
 pub(crate) fn check_auth(s: &Section<'_>, methods: &[AuthMethod]) {
     if methods.is_empty() {
-        s.mistake("auth", "needs at least one method; subscribers must authenticate");
+        s.add_error("auth", "needs at least one method; subscribers must authenticate");
     }
     for (index, method) in methods.iter().enumerate() {
         if methods[..index].contains(method) {
-            s.mistake("auth", format!("lists \"{}\" twice", method.name()));
+            s.add_error("auth", format!("lists \"{}\" twice", method.name()));
         }
     }
 }

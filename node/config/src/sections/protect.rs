@@ -31,12 +31,12 @@ pub(crate) fn protect_rules(ProtectConfig { networks, open }: &mut ProtectConfig
         ("open", open.len(), OPEN_MAX),
     ] {
         if length > most {
-            s.mistake(key, format!("has {length} entries; the limit is {most}"));
+            s.add_error(key, format!("has {length} entries; the limit is {most}"));
         }
     }
     let is_open = |rule: &Rule| rule.action == Action::Permit && rule.direction != Some(Direction::Out);
     if !open.iter().all(is_open) {
-        s.mistake(
+        s.add_error(
             "open",
             "must contain only permit rules for traffic from subscribers, such as \"permit in tcp from any \
              to 192.0.2.7 443\"",

@@ -246,27 +246,27 @@ pub(crate) fn pseudowire_rules(wire: &mut PseudowireConfig, s: &Section<'_>) {
     let signalling = wire.signalling.name();
     for (key, is_set, usable, needed) in keys {
         if is_set && !usable.contains(&wire.signalling) {
-            s.mistake(
+            s.add_error(
                 key,
                 format!("has no effect with signalling = \"{signalling}\"; remove it"),
             );
         } else if !is_set && needed.contains(&wire.signalling) {
-            s.mistake(key, format!("is required with signalling = \"{signalling}\""));
+            s.add_error(key, format!("is required with signalling = \"{signalling}\""));
         }
     }
     cookie_rules(wire, s);
     if wire.mode == PseudowireMode::Vlan && (wire.vlan.is_none() || wire.signalling == Keyed) {
-        s.mistake("mode", "\"vlan\" needs vlan, and is not possible with keyed IPv6");
+        s.add_error("mode", "\"vlan\" needs vlan, and is not possible with keyed IPv6");
     }
     if wire.signalling == Keyed && wire.peer.is_some_and(|peer| peer.is_ipv4()) {
-        s.mistake("peer", "must be an IPv6 address with signalling = \"keyed\"");
+        s.add_error("peer", "must be an IPv6 address with signalling = \"keyed\"");
     }
     if wire
         .source
         .zip(wire.peer)
         .is_some_and(|(source, peer)| source.is_ipv4() != peer.is_ipv4())
     {
-        s.mistake("source", "must be of the same address family as peer");
+        s.add_error("source", "must be of the same address family as peer");
     }
 }
 
@@ -281,16 +281,16 @@ fn cookie_rules(wire: &PseudowireConfig, s: &Section<'_>) {
             .as_ref()
             .map(|text| cookie(text).map(|cookie| cookie.as_bytes().len()))
         {
-            Some(None) => s.mistake(key, "must be 8 or 16 hex digits"),
+            Some(None) => s.add_error(key, "must be 8 or 16 hex digits"),
             Some(Some(4)) if wire.signalling == Signalling::Keyed => {
-                s.mistake(key, "must be 16 hex digits for keyed IPv6")
+                s.add_error(key, "must be 16 hex digits for keyed IPv6")
             }
             _ => {}
         }
     }
     let previous = wire.previous_cookie().as_bytes().len();
     if previous != 0 && previous != wire.wire().receive.cookie.as_bytes().len() {
-        s.mistake("previous_receive_cookie", "must be as long as receive_cookie");
+        s.add_error("previous_receive_cookie", "must be as long as receive_cookie");
     }
 }
 

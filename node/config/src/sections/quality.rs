@@ -54,7 +54,7 @@ pub(crate) fn apply_dependent_defaults(
 /// Checks the key `probe_interval` of `[quality]` or of a `[[lac]]`.
 pub(crate) fn check_probe_interval(s: &Section<'_>, interval: Duration) {
     if interval.subsec_nanos() != 0 {
-        s.mistake(
+        s.add_error(
             "probe_interval",
             "must be a whole number of seconds, such as \"1s\", or \"0s\" for no probes",
         );

@@ -31,7 +31,7 @@ section! {
         /// RADIUS server groups, in the order in which they are tried. A `[[realm]]` or a `[[lac]]` can name
         /// other groups.
         radius: Vec<String> = list().example("default").example("").unset("all groups", Vec::new())
-            .shown(|groups: &Vec<String>| groups.join(", ")),
+            .formatted_with(|groups: &Vec<String>| groups.join(", ")),
         /// When local users (`[[user]]`) are used. `only`: local users only. `first`: local users, then
         /// RADIUS for unknown names. `fallback`: RADIUS, and local users while no RADIUS server answers.
         /// `never`: RADIUS only.
@@ -54,11 +54,11 @@ section! {
         /// `None` stands for `refuse`.
         unknown_policy: Option<String> = name::<64>().example("fibre").default(REFUSE)
             .map(|name| (name != REFUSE).then_some(name))
-            .shown(|name| name.as_deref().unwrap_or(REFUSE).to_owned()),
+            .formatted_with(|name| name.as_deref().unwrap_or(REFUSE).to_owned()),
         /// The `[[policy]]` to apply when neither RADIUS nor the `[[user]]` names one. Rate limits and
         /// timeouts from RADIUS take precedence over it.
         default_policy: Option<String> = name::<253>().example("fibre").optional("none")
-            .shown(|name| name.as_deref().unwrap_or("none").to_owned()),
+            .formatted_with(|name| name.as_deref().unwrap_or("none").to_owned()),
         /// Exceptions to the table of RADIUS attributes.
         attributes: AttributeSettings = AttributeSettings::keys(),
     }
@@ -193,21 +193,21 @@ pub(crate) fn server_rules(server: &mut RadiusConfig, s: &Section<'_>, position:
             }
         }
     } else if !s.has("secret") && !s.has("secret_file") {
-        s.mistake("secret", MISSING);
+        s.add_error("secret", MISSING);
     }
     if !s.is_set("priority") {
         server.priority = u32::try_from(position).unwrap_or(u32::MAX);
     }
     if !server.status_server.is_zero() && server.status_server < SHORTEST_STATUS {
         let shortest = duration::format(SHORTEST_STATUS);
-        s.mistake(
+        s.add_error(
             "status_server",
             format!("must be \"0s\" (disabled) or at least {shortest}"),
         );
     }
     let (auth_port, acct_port) = (server.auth_port, server.acct_port);
     if auth_port == 0 && acct_port == 0 {
-        s.mistake(
+        s.add_error(
             "auth_port",
             "auth_port and acct_port are both 0, so the server would never be used",
         );
@@ -220,19 +220,19 @@ fn transport(keys: TransportKeys, s: &Section<'_>) -> Transport {
     let files = ["ca", "certificate", "key"].into_iter();
     if keys.transport == TransportName::Udp {
         for key in files.chain(["server_name"]).filter(|key| s.has(key)) {
-            s.replace_mistake(key, "has no effect unless transport is \"tls\"");
+            s.replace_error(key, "has no effect unless transport is \"tls\"");
         }
         return Transport::Udp;
     }
     for key in files.filter(|key| !s.has(key)) {
-        s.mistake(key, MISSING);
+        s.add_error(key, MISSING);
     }
     Transport::Tls(keys.tls)
 }
 
 pub(crate) fn realm_rules(realm: &mut RealmConfig, s: &Section<'_>) {
     if realm.name.contains('@') {
-        s.mistake(
+        s.add_error(
             "name",
             "must be the part of a user name after the @, without the @",
         );

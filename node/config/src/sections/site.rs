@@ -94,23 +94,23 @@ pub(crate) fn site_rules(config: &mut SiteConfig, s: &Section<'_>) {
     if config.lac.is_some() {
         lac_rules(config, s);
     } else if !(1..=ENDPOINTS_MAX).contains(&config.endpoints.len()) {
-        s.mistake("endpoints", "must list from 1 to 16 addresses of the remote site");
+        s.add_error("endpoints", "must list from 1 to 16 addresses of the remote site");
     }
     super::v3::site_rules(config, s);
     if config.password.expose().len() > PASSWORD_MAX {
-        s.mistake("password", "is longer than 255 bytes, the limit of PPP");
+        s.add_error("password", "is longer than 255 bytes, the limit of PPP");
     }
     if !config.ipv4 && !config.ipv6 {
-        s.mistake(
+        s.add_error(
             "ipv4",
             "ipv4 and ipv6 are both false, so the site would carry no traffic",
         );
     }
     if config.prefix && !config.ipv6 {
-        s.mistake("prefix", "requires ipv6 = true");
+        s.add_error("prefix", "requires ipv6 = true");
     }
     if config.peer_user.as_ref() == Some(&config.user) {
-        s.mistake(
+        s.add_error(
             "peer_user",
             "must differ from user: if both sites dial, the two names decide which tunnel is kept",
         );
@@ -120,7 +120,7 @@ pub(crate) fn site_rules(config: &mut SiteConfig, s: &Section<'_>) {
 /// A site behind a LAC uses that LAC's tunnel, so the keys for a tunnel of its own would have no effect.
 fn lac_rules(config: &SiteConfig, s: &Section<'_>) {
     if config.call_number.is_none() {
-        s.mistake("lac", "requires call_number, the number that the LAC must dial");
+        s.add_error("lac", "requires call_number, the number that the LAC must dial");
     }
     let of_own_tunnel = [
         ("endpoints", !config.endpoints.is_empty()),
@@ -130,7 +130,7 @@ fn lac_rules(config: &SiteConfig, s: &Section<'_>) {
         ("ipsec", config.ipsec != PeerIpsec::Off),
     ];
     for (key, _) in of_own_tunnel.into_iter().filter(|(_, is_set)| *is_set) {
-        s.mistake(
+        s.add_error(
             key,
             "cannot be used with lac, because the LAC opens the tunnel; remove one of the two",
         );

@@ -142,7 +142,7 @@ pub(crate) fn lac_rules(lac: &LacConfig, s: &Section<'_>) {
     ];
     common_rules(&lac.versions, &keys, s);
     if lac.require_digest && (lac.secret.is_none() || lac.versions != [Version::V3]) {
-        s.mistake(
+        s.add_error(
             "require_digest",
             "needs a secret and versions = [3]; set both, or remove this key",
         );
@@ -160,13 +160,13 @@ pub(crate) fn site_rules(site: &SiteConfig, s: &Section<'_>) {
     ];
     common_rules(&site.versions, &keys, s);
     if site.versions.contains(&Version::V3) && site.call_number.is_some() {
-        s.mistake(
+        s.add_error(
             "versions",
             "must be [2] with call_number, because outgoing calls need L2TPv2",
         );
     }
     if site.versions.contains(&Version::V2) && site.transport == SiteTransport::Ip {
-        s.mistake(
+        s.add_error(
             "transport",
             "\"ip\" needs versions = [3], because L2TPv2 works only over UDP",
         );
@@ -180,13 +180,13 @@ fn common_rules(versions: &[Version], keys: &[(&str, bool)], s: &Section<'_>) {
         versions,
         [_] | [Version::V2, Version::V3] | [Version::V3, Version::V2]
     ) {
-        s.mistake("versions", "must be [2], [3] or [2, 3]");
+        s.add_error("versions", "must be [2], [3] or [2, 3]");
     }
     for (key, _) in keys
         .iter()
         .filter(|(_, is_set)| *is_set && !versions.contains(&Version::V3))
     {
-        s.mistake(
+        s.add_error(
             key,
             "applies only to L2TPv3; add 3 to versions, or remove this key",
         );

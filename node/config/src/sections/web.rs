@@ -36,7 +36,7 @@ section! {
         listen: Vec<SocketAddr> = list_of(|address: WithPort<PORT>| address.0).example("10.0.0.1:9702")
             .default(format!("127.0.0.1:{PORT}")).restart(),
         /// The files for HTTPS.
-        tls: Option<TlsFiles> = combined(TlsFiles::keys(), both_or_none).shown(show_files),
+        tls: Option<TlsFiles> = combined(TlsFiles::keys(), both_or_none).formatted_with(show_files),
         /// Requests per second that one account may send to one node. Twice as many may arrive at once.
         requests_per_second: u32 = number(1..=10_000).default(100),
         /// How long a login to the console lasts.
@@ -125,7 +125,7 @@ pub(crate) fn account_rules(account: &mut AccountConfig, s: &Section<'_>) {
         } else {
             format!("{key}_file")
         };
-        s.mistake(
+        s.add_error(
             &key,
             format!("is not a valid hash; create one with \"holdfast account {what}\", and never put the {what} itself here"),
         );
@@ -161,7 +161,7 @@ pub(crate) fn account_rules(account: &mut AccountConfig, s: &Section<'_>) {
         "token_hash_file",
     ];
     if !keys.into_iter().any(|key| s.has(key)) {
-        s.mistake(
+        s.add_error(
             "password_hash",
             "is missing; an account needs password_hash for the console, token_hash for the API, or both",
         );

@@ -140,7 +140,7 @@ impl Pseudowires {
                 if is_responsible_for(shard, &peer.to_string())
                     && is_due(self.tunnels.entry(peer).or_default())
                 {
-                    Target::of_pseudowire(config, wire)
+                    Target::for_pseudowire(config, wire)
                         .iter()
                         .for_each(|target| _ = dialler::dial(shard, target));
                 }

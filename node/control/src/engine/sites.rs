@@ -145,7 +145,7 @@ fn dial_if_due(shard: &ShardContext, site: &SiteConfig, attempts: &mut Attempts)
 /// Returns a target for each address of the site, or `None` while a DNS lookup is running.
 fn targets(shard: &ShardContext, site: &SiteConfig) -> Option<Vec<Target>> {
     let (mut listed, mut is_pending) = (Vec::new(), false);
-    for target in Target::of_site(site) {
+    for target in Target::for_site(site) {
         let resolved = dialler::resolve(shard, &target.endpoint);
         is_pending |= resolved.is_pending;
         for address in resolved.addresses {

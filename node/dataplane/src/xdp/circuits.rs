@@ -76,7 +76,7 @@ impl Circuits {
     }
 
     /// Adds the map keys for a pseudowire whose slots have just been written.
-    pub fn name(&mut self, circuit: &Circuit, ways: &FlowEntryPair, changes: &mut Vec<MapUpdate>) {
+    pub fn add_keys(&mut self, circuit: &Circuit, ways: &FlowEntryPair, changes: &mut Vec<MapUpdate>) {
         let (down, pair) = (&ways.both[1], ways.pair());
         let vlan = CircuitKey::Vlan(u32::from_ne_bytes(down.inner) << 16 | u32::from(down.filters));
         let peer = circuit.entry.fixed.map(|key| (peer_key(key), pair * 2));
@@ -88,7 +88,7 @@ impl Circuits {
     }
 
     /// Removes the keys that still point to a pair of slots.
-    pub fn forget(&mut self, pair: u32, changes: &mut Vec<MapUpdate>) {
+    pub fn remove_keys(&mut self, pair: u32, changes: &mut Vec<MapUpdate>) {
         for key in self.keys.remove(&pair).unwrap_or_default() {
             if self.named.get(&key).is_some_and(|slot| slot / 2 == pair) {
                 self.named.remove(&key);

@@ -45,7 +45,7 @@ pub struct FileTree(BTreeMap<String, Entry>);
 
 impl FileTree {
     /// Adds a directory with the given mode and owner.
-    pub fn folder(&mut self, path: &str, mode: u32, owner: u32) {
+    pub fn directory(&mut self, path: &str, mode: u32, owner: u32) {
         self.add(&format!("{path}/"), Entry::Folder { mode, owner });
     }
 
@@ -203,7 +203,7 @@ mod tests {
         let tree = || {
             let mut tree = FileTree::default();
             tree.text("etc/passwd", "root:x:0:0::/:\n");
-            tree.folder("var/lib/holdfast", 0o700, USER);
+            tree.directory("var/lib/holdfast", 0o700, USER);
             tree.link("lib64", "usr/lib64");
             tree.archive(7).expect("memory takes it")
         };

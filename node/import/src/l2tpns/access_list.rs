@@ -83,7 +83,7 @@ impl AccessList {
     }
 
     /// Adds the filters `NAME.in` and `NAME.out` to the draft.
-    pub fn carry_over(self, draft: &mut Draft) {
+    pub fn add_to_draft(self, draft: &mut Draft) {
         for (direction, other) in [("in", "out"), ("out", "in")] {
             let rules = self
                 .rules

@@ -75,7 +75,7 @@ impl Worker {
         if !self.errors.too_big.take(self.now, PER_SECOND) {
             return self.shard.counters.count_icmp_error_withheld();
         }
-        let from = self.errors.accepted.towards(view.source, self.errors.own);
+        let from = self.errors.accepted.source_for(view.source, self.errors.own);
         let length = icmp::error(packet, &view, error, from, &mut self.errors.out);
         self.write_error(length);
     }
@@ -94,7 +94,7 @@ impl Worker {
         if !self.errors.unreachable.take(self.now, PER_SECOND) {
             return self.shard.counters.count_icmp_error_withheld();
         }
-        let from = self.errors.accepted.towards(view.source, self.errors.own);
+        let from = self.errors.accepted.source_for(view.source, self.errors.own);
         let length = icmp::error(packet, &view, Error::Unreachable, from, &mut self.errors.out);
         self.write_error(length);
     }

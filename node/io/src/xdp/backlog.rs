@@ -24,7 +24,7 @@ impl<T> Backlog<T> {
     }
 
     /// Queues `item`, or returns it if the backlog has been released.
-    pub fn keep(&self, item: T) -> Option<T> {
+    pub fn enqueue(&self, item: T) -> Option<T> {
         let is_full = |waiting: &mut Option<Vec<T>>| {
             waiting
                 .as_ref()
@@ -72,7 +72,7 @@ mod tests {
         let (backlog, taken) = (Backlog::new(), Mutex::new(Vec::new()));
         let take = |item: usize| taken.lock().expect("nobody panics").push(item);
         std::thread::scope(|scope| {
-            let giver = scope.spawn(|| (0..ITEMS).filter_map(|item| backlog.keep(item)).for_each(take));
+            let giver = scope.spawn(|| (0..ITEMS).filter_map(|item| backlog.enqueue(item)).for_each(take));
             while backlog
                 .lock()
                 .as_ref()

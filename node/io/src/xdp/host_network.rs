@@ -46,7 +46,7 @@ impl HostNetwork {
     ///
     /// # Errors
     /// The kernel was too busy to answer.
-    pub fn look(callers: &ActiveAddresses, expected: &ConfiguredAddresses, tun: u32) -> io::Result<Self> {
+    pub fn read(callers: &ActiveAddresses, expected: &ConfiguredAddresses, tun: u32) -> io::Result<Self> {
         let mut routes = Routes {
             netlink: Netlink::open()?,
             next_hops: Vec::new(),

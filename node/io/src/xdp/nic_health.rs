@@ -30,7 +30,7 @@ pub struct NicHealth {
 
 impl NicHealth {
     /// Creates the state of a NIC that the previous process was already using.
-    pub fn passed() -> Self {
+    pub fn already_verified() -> Self {
         Self { silent: Some(0) }
     }
 
@@ -39,7 +39,7 @@ impl NicHealth {
     ///
     /// # Errors
     /// The reason why the NIC must not be used.
-    pub fn judge(&mut self, asked: &ProbeResult, sends: Option<bool>) -> Result<(), String> {
+    pub fn record_probe(&mut self, asked: &ProbeResult, sends: Option<bool>) -> Result<(), String> {
         self.silent = match asked {
             ProbeResult::Answered => Some(0),
             ProbeResult::Silent(_) => self.silent.map(|silent| silent.saturating_add(1)),
@@ -74,7 +74,7 @@ mod tests {
                 _ => ProbeResult::Silent(Ipv4Addr::new(10, 0, 0, 1)),
             };
             // The driver's flag does not override a failed probe.
-            u8::from(trial.judge(&asked, Some(true)).is_ok())
+            u8::from(trial.record_probe(&asked, Some(true)).is_ok())
         };
         assert_eq!(
             [0, 0, 1, 0, 0, 0, 0, 0, 1].map(&mut is_open),
@@ -84,9 +84,9 @@ mod tests {
 
     #[test]
     fn a_restart_opens_only_the_nics_that_were_open() {
-        let judge = |mut trial: NicHealth| trial.judge(&ProbeResult::NotYet, Some(true)).is_ok();
+        let judge = |mut trial: NicHealth| trial.record_probe(&ProbeResult::NotYet, Some(true)).is_ok();
         assert_eq!(
-            [NicHealth::passed(), NicHealth::default()].map(judge),
+            [NicHealth::already_verified(), NicHealth::default()].map(judge),
             [true, false]
         );
     }
@@ -94,10 +94,10 @@ mod tests {
     #[test]
     fn without_a_probe_the_last_answer_or_the_driver_decides() {
         for asked in [ProbeResult::NoNextHop, ProbeResult::Refused("no".to_owned())] {
-            let judge = |sends| NicHealth::default().judge(&asked, sends).is_ok();
+            let judge = |sends| NicHealth::default().record_probe(&asked, sends).is_ok();
             assert_eq!([Some(true), Some(false), None].map(judge), [true, false, false]);
-            let mut passed = NicHealth::passed();
-            assert!((0..=UNANSWERED_PROBES_MAX).all(|_| passed.judge(&asked, None).is_ok()));
+            let mut passed = NicHealth::already_verified();
+            assert!((0..=UNANSWERED_PROBES_MAX).all(|_| passed.record_probe(&asked, None).is_ok()));
         }
     }
 }

@@ -95,7 +95,7 @@ impl NicMonitor {
         let inherit = |hook: &XdpAttachment| MonitoredNic {
             resets: true,
             trial: if hook.is_open {
-                NicHealth::passed()
+                NicHealth::already_verified()
             } else {
                 NicHealth::default()
             },
@@ -107,7 +107,7 @@ impl NicMonitor {
             tun: config.tun.to_owned(),
             tun_index: index_of(config.tun)?,
             simulates_resets: config.simulates_resets,
-            cards: ports.hooks().map(|hook| (hook.card, inherit(hook))).collect(),
+            cards: ports.bpf_links().map(|hook| (hook.card, inherit(hook))).collect(),
             ports,
             trunks,
             last_known,
@@ -120,14 +120,14 @@ impl NicMonitor {
     }
 
     /// Polls once. `None` if the kernel was too busy to answer, in which case nothing changes.
-    pub fn look(&mut self, callers: &ActiveAddresses, resets: Resets) -> Option<FastPathStatus> {
+    pub fn poll(&mut self, callers: &ActiveAddresses, resets: Resets) -> Option<FastPathStatus> {
         // A starting process cannot wait for the next poll.
         let is_urgent = self.ports.is_inherited() || resets == Resets::Allowed;
         let attempts = if is_urgent { FAILED_POLLS_MAX } else { 1 };
         let standing = (0..attempts).find_map(|_| self.reconcile(callers, resets))?;
         // Replace the inherited program last, so that the first packet in the new one finds its egress
         // interface open.
-        for refusing in self.ports.relieve() {
+        for refusing in self.ports.replace_inherited() {
             self.detach(refusing);
         }
         Some(standing)
@@ -149,7 +149,7 @@ impl NicMonitor {
     }
 
     /// Returns the BPF links of all NICs that have the XDP program.
-    pub fn hooks(&self) -> Vec<XdpAttachment> {
+    pub fn bpf_links(&self) -> Vec<XdpAttachment> {
         let with_state = |hook: &XdpAttachment| XdpAttachment {
             is_open: self
                 .cards
@@ -157,7 +157,7 @@ impl NicMonitor {
                 .is_some_and(|card| !card.exits.is_empty()),
             ..hook.clone()
         };
-        self.ports.hooks().map(with_state).collect()
+        self.ports.bpf_links().map(with_state).collect()
     }
 
     /// Returns whether detaching the XDP program would reset any link.
@@ -171,7 +171,7 @@ impl NicMonitor {
     }
 
     /// The time until the next poll.
-    pub fn pause(&self) -> Duration {
+    pub fn poll_interval(&self) -> Duration {
         match self.unsettled {
             1..FAST_POLLS_MAX => FAST_POLL_INTERVAL,
             _ => POLL_INTERVAL,
@@ -179,7 +179,7 @@ impl NicMonitor {
     }
 
     fn reconcile(&mut self, callers: &ActiveAddresses, resets: Resets) -> Option<FastPathStatus> {
-        let around = HostNetwork::look(callers, &self.expected, self.tun_index).and_then(|around| {
+        let around = HostNetwork::read(callers, &self.expected, self.tun_index).and_then(|around| {
             self.bypassed_setting(&around.links)
                 .map(|obstacle| (around, obstacle))
         });
@@ -313,7 +313,7 @@ impl NicMonitor {
     fn unusable_reason(&self, card: &Link, links: &[Link]) -> Option<String> {
         if let Some(why) = self
             .trunks
-            .unfit(card, &self.expected.trunks)
+            .unsupported_reason(card, &self.expected.trunks)
             .filter(|_| self.has_trunk(card, links))
         {
             return Some(why);
@@ -433,7 +433,7 @@ impl NicMonitor {
     fn open_trunk(&mut self, link: &Link, links: &[Link]) -> Result<(), String> {
         self.set_egress_interfaces(link.index, Vec::new())?;
         self.ports
-            .hear(link.index, nic_selection::ingress_interfaces(link, links), None)?;
+            .set_ingress(link.index, nic_selection::ingress_interfaces(link, links), None)?;
         self.unusable_reason(link, links)
             .map_or_else(|| self.trunks.open(link, links), Err)
     }
@@ -444,7 +444,7 @@ impl NicMonitor {
         around: &HostNetwork,
     ) -> Result<Vec<EgressInterface>, String> {
         let address = link.address.ok_or("not an Ethernet interface")?;
-        self.ports.hear(
+        self.ports.set_ingress(
             link.index,
             nic_selection::ingress_interfaces(link, &around.links),
             Some(address),
@@ -458,7 +458,7 @@ impl NicMonitor {
             let asked = self.probe(link.index, &around.probes(&exits));
             let card = self.cards.get_mut(&link.index).expect("it has the program");
             card.trial
-                .judge(&asked, driver_features::sends_redirected(link.index))?;
+                .record_probe(&asked, driver_features::sends_redirected(link.index))?;
         }
         match exits.is_empty() {
             true => Err("the fast path can use neither the interface nor a VLAN on it".to_owned()),

@@ -58,7 +58,7 @@ struct Attached {
 }
 
 impl Attached {
-    /// The program passes all frames to the kernel until [`Ports::hear`] is called.
+    /// The program passes all frames to the kernel until [`Ports::set_ingress`] is called.
     fn from_attachment(hook: XdpAttachment) -> Self {
         Self {
             hook,
@@ -70,7 +70,7 @@ impl Attached {
 
 impl Ports {
     /// Takes the program from `kernel`. The `inherited` BPF links run the previous process's program until
-    /// [`Self::relieve`].
+    /// [`Self::replace_inherited`].
     pub fn take(kernel: &mut XdpProgram, inherited: Vec<XdpAttachment>) -> Result<Self, FastPathError> {
         let mut program = kernel.program.take().expect("it has not been taken yet");
         let mut take = |name: &str| program.take_map(name).expect("the object has it");
@@ -90,23 +90,23 @@ impl Ports {
         })
     }
 
-    /// Whether [`Self::relieve`] has a program to replace.
+    /// Whether [`Self::replace_inherited`] has a program to replace.
     pub fn is_inherited(&self) -> bool {
         self.is_inherited
     }
 
     /// Returns the BPF links of all NICs, inherited or not.
-    pub fn hooks(&self) -> impl Iterator<Item = &XdpAttachment> {
+    pub fn bpf_links(&self) -> impl Iterator<Item = &XdpAttachment> {
         self.attached.values().map(|attached| &attached.hook)
     }
 
     /// Replaces the previous process's program with ours. Returns the NICs on which that failed.
-    pub fn relieve(&mut self) -> Vec<u32> {
+    pub fn replace_inherited(&mut self) -> Vec<u32> {
         let mut refusing = Vec::new();
         if !std::mem::take(&mut self.is_inherited) {
             return refusing;
         }
-        for hook in self.hooks().cloned().collect::<Vec<_>>() {
+        for hook in self.bpf_links().cloned().collect::<Vec<_>>() {
             if let Err(error) = hook.switch_to(self.descriptor()) {
                 tracing::warn!(
                     target: LOG_TARGET,
@@ -141,7 +141,7 @@ impl Ports {
     ///
     /// # Errors
     /// A map is full.
-    pub fn hear(&mut self, card: u32, ears: Vec<u32>, address: Option<[u8; 6]>) -> Result<(), String> {
+    pub fn set_ingress(&mut self, card: u32, ears: Vec<u32>, address: Option<[u8; 6]>) -> Result<(), String> {
         let Some(attached) = self.attached.get_mut(&card) else {
             return Ok(());
         };
@@ -303,7 +303,7 @@ impl XdpProgram {
         let mut ports = Ports::take(self, Vec::new()).map_err(|error| error.to_string())?;
         for link in links.iter().filter(|link| interfaces.contains(&link.name)) {
             ports.attach(link.index)?;
-            ports.hear(
+            ports.set_ingress(
                 link.index,
                 vec![link.index],
                 link.address.filter(|_| link.name != "trunk"),
@@ -312,7 +312,7 @@ impl XdpProgram {
                 ports.open(exit).map_err(|error| error.to_string())?;
             }
         }
-        let hooks = ports.hooks().cloned().collect();
+        let hooks = ports.bpf_links().cloned().collect();
         self.program = Some(ports.program);
         Ok(hooks)
     }

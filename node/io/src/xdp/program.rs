@@ -296,7 +296,7 @@ impl XdpProgram {
     }
 
     /// The outcomes of all packets so far.
-    pub fn counted(&self) -> OutcomeCounters {
+    pub fn outcome_counts(&self) -> OutcomeCounters {
         let mut all: Vec<u64> = (0..DOWN).map(|at| self.counter(at)).collect();
         let [up, down, onward] = [all[FAST as usize], self.counter(DOWN), self.counter(ONWARD_TO)];
         all[FAST as usize] = up + down + onward;
@@ -308,7 +308,7 @@ impl XdpProgram {
     }
 
     /// Applies one update to the BPF maps. Retired slots and lists are reclaimed later, by the caller.
-    pub fn carry_out(&mut self, change: &MapUpdate) -> Result<(), MapError> {
+    pub fn apply(&mut self, change: &MapUpdate) -> Result<(), MapError> {
         match change {
             MapUpdate::Write(ways, _) => self.write(ways),
             MapUpdate::Ids(ids, slot) => set_key(&mut self.by_id, *ids, *slot),
@@ -373,13 +373,13 @@ impl XdpProgram {
     /// Runs the XDP program on a packet as if it had arrived on `interface`. Returns the XDP action and the
     /// resulting packet.
     #[cfg(test)]
-    pub fn try_out(&mut self, interface: &str, packet: &[u8]) -> (u32, Vec<u8>) {
+    pub fn test_run(&mut self, interface: &str, packet: &[u8]) -> (u32, Vec<u8>) {
         let program = self.program.as_mut().expect("it has its program");
         run_on_packet(program, index_of(interface).expect("it is there"), packet)
     }
 }
 
-/// Like [`XdpProgram::try_out`], for use from a thread other than the one that changes the maps.
+/// Like [`XdpProgram::test_run`], for use from a thread other than the one that changes the maps.
 #[cfg(test)]
 pub(super) fn run_on_packet(program: &mut Ebpf, interface: u32, packet: &[u8]) -> (u32, Vec<u8>) {
     use aya::programs::{TestRun, TestRunOptions};

@@ -171,7 +171,7 @@ impl XdpFixture {
     fn apply(&mut self, update: TableUpdate) {
         self.table.apply(update.clone());
         for change in self.plan.apply(update) {
-            self.kernel.carry_out(&change).expect("a map");
+            self.kernel.apply(&change).expect("a map");
             match change {
                 MapUpdate::Write(ways, shared) => {
                     shared.begin_fast(ways.pair(), self.kernel.slots(ways.pair()))
@@ -194,7 +194,7 @@ impl XdpFixture {
     }
 
     fn count(&self, outcome: &str) -> u64 {
-        self.kernel.counted().of(outcome)
+        self.kernel.outcome_counts().of(outcome)
     }
 }
 

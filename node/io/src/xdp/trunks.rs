@@ -52,7 +52,7 @@ impl TrunkPorts {
     }
 
     /// Why a NIC that carries a trunk must not get the program.
-    pub fn unfit(&self, card: &Link, trunks: &[String]) -> Option<String> {
+    pub fn unsupported_reason(&self, card: &Link, trunks: &[String]) -> Option<String> {
         let is_listed = trunks.contains(&card.name) && self.names.contains(&card.name);
         (!is_listed).then(|| {
             "it carries a trunk of Ethernet pseudowires, which uses the fast path only on a node without a cluster, and only if \

@@ -64,7 +64,7 @@ impl Index {
         }
     }
 
-    pub fn folder(&self) -> &Path {
+    pub fn directory(&self) -> &Path {
         &self.folder
     }
 
@@ -78,7 +78,7 @@ impl Index {
         (sizes.clone().sum(), sizes.clone().any(|bytes| bytes == 0))
     }
 
-    /// Passes records to `take`, newest first, until it returns `LinkFailure`. Reads only the blocks that
+    /// Passes records to `take`, newest first, until it returns `Break`. Reads only the blocks that
     /// `is_wanted` selects, and decodes only the records that pass the prefilter `sieve`.
     pub fn read(
         &mut self,

@@ -179,7 +179,7 @@ impl Reader {
 
     /// Calls `take` with every call, the newest first.
     pub fn each(&self, mut take: impl FnMut(&Record)) -> io::Result<()> {
-        disk::newest_first(self.index.folder(), |record| {
+        disk::newest_first(self.index.directory(), |record| {
             if record.over_ms >= self.kept_from_ms {
                 take(record);
             }
@@ -188,7 +188,7 @@ impl Reader {
 
     /// All calls of a user, the newest first.
     pub fn of_user(&self, user: &[u8]) -> io::Result<Vec<Record>> {
-        let (is_of_user, mut records) = (of_user(self.index.folder(), user)?, Vec::new());
+        let (is_of_user, mut records) = (of_user(self.index.directory(), user)?, Vec::new());
         self.each(|record| records.extend(is_of_user(record).then(|| record.clone())))?;
         Ok(records)
     }

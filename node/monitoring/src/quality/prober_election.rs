@@ -72,7 +72,7 @@ pub fn encode(claims: &BTreeMap<TunnelId, Claim>) -> Vec<u8> {
 }
 
 impl Claims {
-    pub fn take(&mut self, now: Duration, from: NodeId, claims: Vec<u8>) {
+    pub fn receive(&mut self, now: Duration, from: NodeId, claims: Vec<u8>) {
         self.last.insert(from, (now, claims));
     }
 
@@ -166,7 +166,7 @@ mod tests {
             .collect();
         let (mut heard, node) = (Claims::default(), NodeId::new(1));
         assert_eq!(encode(&all).len(), 65_535);
-        heard.take(Duration::ZERO, node, encode(&all));
+        heard.receive(Duration::ZERO, node, encode(&all));
         assert_eq!(heard.of(node), all);
         assert_eq!(
             (
@@ -181,7 +181,7 @@ mod tests {
     fn a_member_is_unreliable_while_it_is_late_or_drops_packets() {
         let (mut heard, node) = (Claims::default(), NodeId::new(1));
         heard.note_drops(Duration::ZERO, node);
-        heard.take(RELIABILITY_WINDOW / 2, node, Vec::new());
+        heard.receive(RELIABILITY_WINDOW / 2, node, Vec::new());
         assert_eq!(
             [RELIABILITY_WINDOW / 2, RELIABILITY_WINDOW, 2 * RELIABILITY_WINDOW]
                 .map(|now| heard.is_reliable(now, node)),
@@ -193,7 +193,7 @@ mod tests {
         #[test]
         fn arbitrary_bytes_decode_to_at_most_one_claim_per_byte(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
             let mut heard = Claims::default();
-            heard.take(Duration::ZERO, NodeId::new(1), bytes.clone());
+            heard.receive(Duration::ZERO, NodeId::new(1), bytes.clone());
             prop_assert!(heard.of(NodeId::new(1)).len() <= bytes.len());
         }
     }

@@ -71,13 +71,13 @@ impl PendingQueries {
     }
 
     /// Queues another member's query. Returns `false` if the queue is full.
-    pub fn take_question(&self, from: NodeId, question: SeriesQuery) -> bool {
+    pub fn queue_query(&self, from: NodeId, question: SeriesQuery) -> bool {
         self.questions.try_send((from, question)).is_ok()
     }
 
     /// Passes a reply chunk to the waiting query. Returns `false` if its queue is full. A late reply is
     /// ignored and returns `true`.
-    pub fn take_answer(&self, from: NodeId, answer: SeriesReply) -> bool {
+    pub fn deliver_reply(&self, from: NodeId, answer: SeriesReply) -> bool {
         let waiting = lock(&self.open)
             .get(&answer.number)
             .filter(|it| !it.is_closed())

@@ -86,7 +86,7 @@ impl Sender {
         Ok(Some((transfer.to, chunk)))
     }
 
-    pub fn take(&mut self, store: &Store, from: NodeId, receipt: &Receipt, now: Duration) -> io::Result<()> {
+    pub fn handle_receipt(&mut self, store: &Store, from: NodeId, receipt: &Receipt, now: Duration) -> io::Result<()> {
         let is_meant =
             |transfer: &&mut Transfer| transfer.to == from && transfer.name.to_string() == receipt.name;
         let Some(transfer) = self.transfer.as_mut().filter(is_meant) else {
@@ -179,7 +179,7 @@ struct IncomingFile {
 impl Receiver {
     /// Stores a chunk and returns its receipt. `make_room` frees space for a file of the given size, and
     /// returns whether the file fits.
-    pub fn take(
+    pub fn store_chunk(
         &mut self,
         store: &Store,
         from: NodeId,
@@ -211,7 +211,7 @@ impl Receiver {
     fn abandon(&mut self, store: &Store, from: NodeId) {
         self.arriving.remove(&from);
         // If this fails, the next start deletes the file.
-        let _ = fs::remove_file(store.unfinished(from));
+        let _ = fs::remove_file(store.temporary_path(from));
     }
 
     fn write(&mut self, store: &Store, from: NodeId, chunk: &Chunk) -> io::Result<u64> {
@@ -219,7 +219,7 @@ impl Receiver {
             .filter(|name| name.slice.origin == from)
             .ok_or_else(file::damaged)?;
         if chunk.offset == 0 {
-            let file = File::create(store.unfinished(from))?;
+            let file = File::create(store.temporary_path(from))?;
             self.arriving.insert(
                 from,
                 IncomingFile {
@@ -243,7 +243,7 @@ impl Receiver {
         if bytes >= chunk.size {
             self.forgotten
                 .iter()
-                .try_for_each(|(keys, _)| file::erase(&store.unfinished(from), keys))?;
+                .try_for_each(|(keys, _)| file::erase(&store.temporary_path(from), keys))?;
             self.arriving.remove(&from);
             store.adopt(from, name, Entry { bytes, is_local })?;
         }

@@ -88,7 +88,7 @@ impl Store {
         lock(&self.memory)
     }
 
-    pub fn folder(&self) -> &std::path::Path {
+    pub fn directory(&self) -> &std::path::Path {
         &self.folder
     }
 
@@ -157,7 +157,7 @@ impl Store {
             serial: own.map_or(0, |serial| serial + 1).max(now_ms),
             merged: None,
         };
-        let (mut writer, mut bytes) = (Writer::create(&self.unfinished(self.me))?, Vec::new());
+        let (mut writer, mut bytes) = (Writer::create(&self.temporary_path(self.me))?, Vec::new());
         for (key, bin) in &block.bins {
             bytes.clear();
             Series([(block.start, bin.bin())].into()).encode(slice.hour, &mut bytes);
@@ -168,7 +168,7 @@ impl Store {
             is_local: true,
         };
         let mut catalog = self.catalog_mut();
-        fs::rename(self.unfinished(self.me), self.path(name, entry))?;
+        fs::rename(self.temporary_path(self.me), self.path(name, entry))?;
         catalog.0.insert(name, entry);
         self.discard(block);
         Ok(())
@@ -199,10 +199,10 @@ impl Store {
                 Err(error) => return Err(error),
             }
         }
-        let (mut writer, mut bytes) = (Writer::create(&self.unfinished(self.me))?, Vec::new());
+        let (mut writer, mut bytes) = (Writer::create(&self.temporary_path(self.me))?, Vec::new());
         while let Some(key) = inputs.iter_mut().filter_map(|input| Some(input.peek()?.0)).min() {
             if self.is_closing.load(Relaxed) {
-                return fs::remove_file(self.unfinished(self.me));
+                return fs::remove_file(self.temporary_path(self.me));
             }
             let mut series = Series::default();
             for (_, part) in inputs
@@ -227,7 +227,7 @@ impl Store {
         self.adopt(self.me, name, entry)
     }
 
-    /// Renames the temporary file at [`Self::unfinished`] to `name`. If a file with that name exists, the
+    /// Renames the temporary file at [`Self::temporary_path`] to `name`. If a file with that name exists, the
     /// larger one is kept.
     pub fn adopt(&self, writer: NodeId, name: FileName, entry: Entry) -> io::Result<()> {
         let mut catalog = self.catalog_mut();
@@ -236,9 +236,9 @@ impl Store {
             .get(&name)
             .is_some_and(|known| known.bytes > entry.bytes)
         {
-            return fs::remove_file(self.unfinished(writer));
+            return fs::remove_file(self.temporary_path(writer));
         }
-        fs::rename(self.unfinished(writer), self.path(name, entry))?;
+        fs::rename(self.temporary_path(writer), self.path(name, entry))?;
         catalog.0.insert(name, entry);
         drop(catalog);
         // Sync the directory, because the merged parts are deleted next.
@@ -307,7 +307,7 @@ impl Store {
 
     /// Returns the temporary path of a file that is being written. `writer` is this node, or the member that
     /// sends a copy.
-    pub fn unfinished(&self, writer: NodeId) -> PathBuf {
+    pub fn temporary_path(&self, writer: NodeId) -> PathBuf {
         self.folder.join(format!("{writer}{TEMP_SUFFIX}"))
     }
 
@@ -332,7 +332,7 @@ fn is_unusable(error: &io::Error) -> bool {
     matches!(error.kind(), InvalidData | NotFound | UnexpectedEof)
 }
 
-/// Returns the series for `key`, keeping only the lowest `range.most` keys. Returns `LinkFailure` if `key` is
+/// Returns the series for `key`, keeping only the lowest `range.most` keys. Returns `Break` if `key` is
 /// beyond that limit.
 fn series_within_limit<'a>(
     held: &'a mut StoredSeries,

@@ -81,7 +81,7 @@ impl Writer<'_> {
     fn attempt(&mut self, work: impl FnOnce(&mut Self) -> io::Result<()>) {
         if let Err(error) = work(self) {
             self.is_loaded = false;
-            let folder = self.quality.store.folder().display();
+            let folder = self.quality.store.directory().display();
             let text = format!(
                 "cannot store the measurements of lines in {folder}: {error}; their graphs will have a gap"
             );
@@ -105,10 +105,10 @@ impl Writer<'_> {
                 let make_room = |bytes| {
                     quality.retention().seconds(None) > 0 && free_space_for(quality, bytes).unwrap_or(false)
                 };
-                let receipt = self.receiver.take(&quality.store, from, &chunk, now, make_room);
+                let receipt = self.receiver.store_chunk(&quality.store, from, &chunk, now, make_room);
                 quality.send(from, &Message::Receipt(receipt));
             }
-            Event::Receipt(from, receipt) => self.sender.take(&quality.store, from, &receipt, now)?,
+            Event::Receipt(from, receipt) => self.sender.handle_receipt(&quality.store, from, &receipt, now)?,
             Event::Forget(keys, done) => {
                 self.sender.restart();
                 self.receiver.forget(&quality.store, keys.clone(), now);
@@ -199,7 +199,7 @@ fn free_space_for(quality: &Quality, bytes: u64) -> io::Result<bool> {
     common.metrics.set_limit(Limit::QualityDisk, quota_mib);
     common.metrics.set_current(Limit::QualityDisk, used >> 20);
     let reserve = RESERVE_BYTES + 2 * common.table.published().status().snapshot_octets;
-    let free = disk_space::free_bytes(store.folder())?;
+    let free = disk_space::free_bytes(store.directory())?;
     let allowed = (quota_mib << 20).min(free.saturating_add(used).saturating_sub(reserve));
     let fits = bytes <= allowed;
     let excess = (used + if fits { bytes } else { 0 }).saturating_sub(allowed);

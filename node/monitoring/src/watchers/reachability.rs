@@ -143,7 +143,7 @@ async fn query_routes(
     lacs: Sample,
 ) -> (Option<RouteQuerier>, io::Result<RouteSnapshot>, Option<io::Error>) {
     let looked = tokio::task::spawn_blocking(move || {
-        let (look, silent) = kernel.look(&lacs);
+        let (look, silent) = kernel.query(&lacs);
         (Some(kernel), look, silent)
     });
     let panicked = |error| (None, Err(io::Error::other(error)), None);

@@ -92,7 +92,7 @@ fn claim(
     lingers: bool,
     is_alone: bool,
 ) -> io::Result<Claim> {
-    let (word, kept) = connection.ask(SHOW, &DescriptorSet::default())?;
+    let (word, kept) = connection.request(SHOW, &DescriptorSet::default())?;
     let before = match (kept.one(NETWORK_SETUP), connection.check_user()) {
         (Some(before), Ok(())) => before,
         (Some(_), Err(why)) if word != ATTENDED => {
@@ -102,10 +102,10 @@ fn claim(
     };
     let before: Option<NetworkSetup> = serde_json::from_str(&descriptors::text_of(before)?).ok();
     let now = NetworkSetup::of(config);
-    let is_ours = kept.is_of(&File::open(config.node.data_dir.join(LOCK_FILE))?);
+    let is_ours = kept.belongs_to(&File::open(config.node.data_dir.join(LOCK_FILE))?);
     // If the keeper holds only XDP hooks, it holds them indefinitely, which would block this node from using
     // the keeper and the NICs.
-    let is_in_way = !kept.forwards() || before.as_ref().is_none_or(|before| before.is_in_way_of(&now));
+    let is_in_way = !kept.forwards() || before.as_ref().is_none_or(|before| before.conflicts_with(&now));
     let is_gone = |queue| !tun::is_queue_of(queue, &config.tun.name);
     let why = match before {
         _ if !is_ours && (word == ATTENDED || !is_in_way) => return Ok(Claim::default()),
@@ -122,7 +122,7 @@ fn claim(
             None => return adopt(connection, kept, before),
         },
     };
-    stop_previous_forwarding(connection, kept.hooks(), why)
+    stop_previous_forwarding(connection, kept.bpf_links(), why)
 }
 
 /// Ends the previous process's forwarding. This process reuses its `hooks`, so that no link is reset.
@@ -143,7 +143,7 @@ fn adopt(connection: KeeperConnection, mut kept: DescriptorSet, before: NetworkS
     let sockets = kept.all(SOCKET).map(|(_, socket)| socket.try_clone());
     let sockets = sockets.collect::<io::Result<_>>()?;
     let succession = RestartHandover {
-        hooks: kept.hooks(),
+        hooks: kept.bpf_links(),
         is_at_work: queue.is_some(),
         ..RestartHandover::default()
     };

@@ -75,7 +75,7 @@ impl KeeperConnection {
 
     fn from_search(search: Search) -> io::Result<Self> {
         match (search.found, search.other_users.first()) {
-            (Some(socket), _) => Self::over(socket),
+            (Some(socket), _) => Self::from_socket(socket),
             (None, None) => Err(io::ErrorKind::ConnectionRefused.into()),
             (None, Some(uid)) => Err(io::Error::new(
                 io::ErrorKind::PermissionDenied,
@@ -84,7 +84,7 @@ impl KeeperConnection {
         }
     }
 
-    pub fn over(socket: Socket) -> io::Result<Self> {
+    pub fn from_socket(socket: Socket) -> io::Result<Self> {
         socket.set_nonblocking(false)?;
         Ok(Self {
             socket,
@@ -105,7 +105,7 @@ impl KeeperConnection {
         }
     }
 
-    pub fn say(&self, word: &str, kept: &DescriptorSet) -> io::Result<()> {
+    pub fn send(&self, word: &str, kept: &DescriptorSet) -> io::Result<()> {
         let deadline = Instant::now() + self.timeout;
         let descriptors = kept.0.iter().map(|(label, file)| (label.as_str(), Some(&**file)));
         for (words, descriptor) in descriptors.chain([(word, None)]) {
@@ -115,9 +115,9 @@ impl KeeperConnection {
         Ok(())
     }
 
-    /// Receives one message, and blocks unless [`Self::has_news`] is true. Returns the keyword and its
+    /// Receives one message, and blocks unless [`Self::is_readable`] is true. Returns the keyword and its
     /// descriptors, or `None` if the keyword has not arrived yet.
-    pub fn hear(&mut self) -> io::Result<Option<(String, DescriptorSet)>> {
+    pub fn receive(&mut self) -> io::Result<Option<(String, DescriptorSet)>> {
         let (words, descriptor) = unix_socket::receive(&self.socket)?;
         let Some(descriptor) = descriptor else {
             self.has_spoken = true;
@@ -133,12 +133,12 @@ impl KeeperConnection {
     }
 
     /// Sends a request and waits for the answer.
-    pub fn ask(&mut self, word: &str, kept: &DescriptorSet) -> io::Result<(String, DescriptorSet)> {
+    pub fn request(&mut self, word: &str, kept: &DescriptorSet) -> io::Result<(String, DescriptorSet)> {
         let deadline = Instant::now() + self.timeout;
-        self.say(word, kept)?;
+        self.send(word, kept)?;
         loop {
             self.socket.set_read_timeout(Some(time_left(deadline)?))?;
-            if let Some(answer) = self.hear().map_err(as_timeout)? {
+            if let Some(answer) = self.receive().map_err(as_timeout)? {
                 return Ok(answer);
             }
         }
@@ -146,11 +146,11 @@ impl KeeperConnection {
 
     /// Asks the keeper to stop forwarding.
     pub fn end(mut self) -> io::Result<()> {
-        self.ask(END, &DescriptorSet::default()).map(drop)
+        self.request(END, &DescriptorSet::default()).map(drop)
     }
 
-    /// Returns whether [`Self::hear`] would not block: a message has arrived, or the peer has disconnected.
-    pub fn has_news(&self) -> bool {
+    /// Returns whether [`Self::receive`] would not block: a message has arrived, or the peer has disconnected.
+    pub fn is_readable(&self) -> bool {
         poll(
             &mut [PollFd::new(self.as_fd(), PollFlags::POLLIN)],
             PollTimeout::ZERO,

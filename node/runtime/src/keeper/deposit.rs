@@ -236,7 +236,7 @@ impl Deposit {
         let _ = state
             .connection
             .as_mut()
-            .map(|connection| connection.ask(END, &DescriptorSet::default()));
+            .map(|connection| connection.request(END, &DescriptorSet::default()));
         if links.is_empty() {
             return;
         }
@@ -284,7 +284,7 @@ impl State {
     fn with_hooks(&self, dataplane: &Dataplane) -> DescriptorSet {
         let mut kept = DescriptorSet([&self.own.always.0[..], &self.earlier.0].concat());
         if let Some(fast) = dataplane.fast() {
-            fast.hooks().into_iter().for_each(|hook| kept.add_hook(hook));
+            fast.hooks().into_iter().for_each(|hook| kept.add_bpf_link(hook));
             if fast.needs_hooks_held() {
                 kept.0.extend_from_slice(&self.own.hold.0);
             }
@@ -304,7 +304,7 @@ impl State {
             kept.add(format!("{SLOTS} {}", self.own.number), maps.slots);
             maps.lookups.into_iter().for_each(|map| kept.add(LOOKUP, map));
         }
-        if fast.is_broken() || !kept.hooks().iter().any(|hook| hook.is_open) {
+        if fast.is_broken() || !kept.bpf_links().iter().any(|hook| hook.is_open) {
             if kept.links().is_empty() {
                 return DescriptorSet::default();
             }
@@ -323,16 +323,16 @@ impl State {
     fn send_to_keeper(&mut self, wanted: DescriptorSet) -> io::Result<LingerStatus> {
         let given = std::mem::take(&mut self.given);
         // The keeper never sends unsolicited messages, so a readable socket means that it has exited.
-        let connection = self.connection.take().filter(|connection| !connection.has_news());
+        let connection = self.connection.take().filter(|connection| !connection.is_readable());
         if wanted.is_empty() {
             connection
-                .map(|mut connection| connection.ask(KEEP, &wanted))
+                .map(|mut connection| connection.request(KEEP, &wanted))
                 .transpose()?;
             return Ok(LingerStatus::Idle);
         }
-        let has_all = connection.is_some() && given.is(&wanted);
+        let has_all = connection.is_some() && given.is_same_as(&wanted);
         let mut connection = connection.map_or_else(find_keeper, Ok)?;
-        if !has_all && connection.ask(KEEP, &wanted)?.0 != DONE {
+        if !has_all && connection.request(KEEP, &wanted)?.0 != DONE {
             return Err(io::Error::other(
                 "the keeper in this network namespace is in use by another node",
             ));

@@ -61,7 +61,7 @@ impl DescriptorSet {
         Ok(())
     }
 
-    pub fn add_hook(&mut self, hook: XdpAttachment) {
+    pub fn add_bpf_link(&mut self, hook: XdpAttachment) {
         self.add(format!("{HOOK} {} {}", hook.card, hook.is_open), hook.link);
     }
 
@@ -92,7 +92,7 @@ impl DescriptorSet {
     }
 
     /// Returns whether both sets hold the same descriptors with the same labels.
-    pub fn is(&self, other: &Self) -> bool {
+    pub fn is_same_as(&self, other: &Self) -> bool {
         let mut pairs = self.0.iter().zip(&other.0);
         self.0.len() == other.0.len() && pairs.all(|(a, b)| a.0 == b.0 && Arc::ptr_eq(&a.1, &b.1))
     }
@@ -112,7 +112,7 @@ impl DescriptorSet {
         self.0.retain(|(label, _)| kinds.contains(&split(label).0));
     }
 
-    pub fn hooks(&self) -> Vec<XdpAttachment> {
+    pub fn bpf_links(&self) -> Vec<XdpAttachment> {
         let hook = |(rest, link): (&str, &Arc<File>)| {
             let (card, is_open) = split(rest);
             Some(XdpAttachment {
@@ -125,14 +125,14 @@ impl DescriptorSet {
     }
 
     /// Returns whether the set belongs to the data directory with this lock file.
-    pub fn is_of(&self, lock: &File) -> bool {
+    pub fn belongs_to(&self, lock: &File) -> bool {
         let identity = |file: &File| file.metadata().ok().map(|file| (file.dev(), file.ino()));
         self.one(LOCK).and_then(identity) == identity(lock)
     }
 
     /// Returns when the data directory was last locked, or `None` if it was removed. A process that takes the
     /// lock also writes to the lock file.
-    pub fn taken_at(&self) -> Option<SystemTime> {
+    pub fn locked_at(&self) -> Option<SystemTime> {
         let lock = self.one(LOCK)?.metadata().ok()?;
         lock.modified().ok().filter(|_| lock.nlink() > 0)
     }

@@ -51,7 +51,7 @@ impl NetworkSetup {
     }
 
     /// Returns whether this setup uses a TUN name or a port that `other` needs.
-    pub fn is_in_way_of(&self, other: &Self) -> bool {
+    pub fn conflicts_with(&self, other: &Self) -> bool {
         let collide = |a: &SocketAddr, b: &SocketAddr| {
             a.port() == b.port() && (a.ip() == b.ip() || a.ip().is_unspecified() || b.ip().is_unspecified())
         };
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn another_node_needs_its_own_tun_and_port() {
-        let is_in_way = |changes: &[(&str, &str)]| setup_with(&[]).is_in_way_of(&setup_with(changes));
+        let is_in_way = |changes: &[(&str, &str)]| setup_with(&[]).conflicts_with(&setup_with(changes));
         let (tun, port) = (("lns0", "lns1"), ("1701", "1702"));
         assert!(is_in_way(&[tun]) && is_in_way(&[port]) && is_in_way(&[tun, ("192.0.2.1", "0.0.0.0")]));
         assert!(!is_in_way(&[tun, port]) && !is_in_way(&[tun, ("192.0.2.1", "192.0.2.2")]));

@@ -64,7 +64,7 @@ pub fn end() -> io::Result<bool> {
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => return Ok(false),
         connection => connection?,
     };
-    let (word, kept) = connection.ask(SHOW, &DescriptorSet::default())?;
+    let (word, kept) = connection.request(SHOW, &DescriptorSet::default())?;
     if word == ATTENDED {
         return Err(io::Error::other("the daemon is running; stop it first"));
     }
@@ -103,7 +103,7 @@ pub(super) struct Keeper {
     /// The total number of connections refused because of [`CONNECTIONS_MAX`].
     turned_away: usize,
     kept: DescriptorSet,
-    /// The value of [`DescriptorSet::taken_at`] at the last request. A change means that another process has locked
+    /// The value of [`DescriptorSet::locked_at`] at the last request. A change means that another process has locked
     /// the data directory.
     taken_at: Option<SystemTime>,
     /// After this time, the keeper exits as soon as it is idle. `None` means never.
@@ -128,7 +128,7 @@ impl Keeper {
             let is_stopped = self.wait_for_events(stop)?;
             self.handle_connections();
             // The order matters: a daemon connects before it locks the data directory.
-            let taken_at = self.kept.taken_at();
+            let taken_at = self.kept.locked_at();
             self.accept();
             if !self.has_active_client() {
                 match () {
@@ -169,7 +169,7 @@ impl Keeper {
 
     fn accept(&mut self) {
         let arrived = std::iter::from_fn(|| self.listener.accept().ok()).take(CONNECTIONS_MAX);
-        let connections = arrived.filter_map(|(socket, _)| KeeperConnection::over(socket).ok());
+        let connections = arrived.filter_map(|(socket, _)| KeeperConnection::from_socket(socket).ok());
         for connection in connections.filter(|connection| connection.check_user().is_ok()) {
             self.connections.push(connection);
             self.idle_until = self.idle_until.and(Some(Duration::ZERO));
@@ -189,12 +189,12 @@ impl Keeper {
     fn handle_connections(&mut self) {
         for _ in 0..self.connections.len() {
             let mut connection = self.connections.remove(0);
-            if !connection.has_news() || self.handle_request(&mut connection).is_ok() {
+            if !connection.is_readable() || self.handle_request(&mut connection).is_ok() {
                 self.connections.push(connection);
             } else if self.connections.is_empty() && !self.kept.is_empty() {
                 // The process died after locking the data directory and before sending a request.
                 if !connection.has_spoken {
-                    self.taken_at = self.kept.taken_at();
+                    self.taken_at = self.kept.locked_at();
                 }
                 let seconds = self.kept.lease().saturating_sub(clock::since_boot()).as_secs();
                 match self.kept.forwards() {
@@ -208,22 +208,22 @@ impl Keeper {
     }
 
     fn handle_request(&mut self, connection: &mut KeeperConnection) -> io::Result<()> {
-        let Some((word, given)) = connection.hear()? else {
+        let Some((word, given)) = connection.receive()? else {
             return Ok(());
         };
-        let is_anothers = !self.kept.is_empty() && given.one(LOCK).is_some_and(|lock| !self.kept.is_of(lock));
+        let is_anothers = !self.kept.is_empty() && given.one(LOCK).is_some_and(|lock| !self.kept.belongs_to(lock));
         match word.as_str() {
             SHOW => {}
-            KEEP if is_anothers => return connection.say(TAKEN, &DescriptorSet::default()),
+            KEEP if is_anothers => return connection.send(TAKEN, &DescriptorSet::default()),
             KEEP => self.kept = given,
             END => self.release_all("requested by the daemon or an operator"),
             _ => return Err(io::ErrorKind::InvalidData.into()),
         }
-        self.taken_at = self.kept.taken_at();
+        self.taken_at = self.kept.locked_at();
         match word.as_str() {
-            SHOW if self.connections.is_empty() => connection.say(DONE, &self.kept),
-            SHOW => connection.say(ATTENDED, &self.kept),
-            _ => connection.say(DONE, &DescriptorSet::default()),
+            SHOW if self.connections.is_empty() => connection.send(DONE, &self.kept),
+            SHOW => connection.send(ATTENDED, &self.kept),
+            _ => connection.send(DONE, &DescriptorSet::default()),
         }
     }
 
@@ -231,7 +231,7 @@ impl Keeper {
     /// link.
     fn keep_only_links(&mut self) {
         let links = self.kept.links();
-        if links.is(&self.kept) {
+        if links.is_same_as(&self.kept) {
             return;
         }
         self.release_all("the daemon did not restart in time");

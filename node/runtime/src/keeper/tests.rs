@@ -54,7 +54,7 @@ impl Fixture {
         let ((witness, held), mut given) = (pipe().unwrap(), kept.clone());
         given.add("of a later release", File::from(OwnedFd::from(held)));
         let mut connection = KeeperConnection::connect(&name).unwrap();
-        assert_eq!(connection.ask(KEEP, &given).unwrap().0, DONE);
+        assert_eq!(connection.request(KEEP, &given).unwrap().0, DONE);
         let stop = Some(stop);
         (
             Self {
@@ -71,7 +71,7 @@ impl Fixture {
     fn request(&self, word: &str, kept: &DescriptorSet) -> (String, DescriptorSet) {
         KeeperConnection::connect(&self.name)
             .unwrap()
-            .ask(word, kept)
+            .request(word, kept)
             .unwrap()
     }
 
@@ -143,11 +143,11 @@ fn held_hooks_survive_lease_expiry_but_no_other_release() {
         let (mut bed, mut connection) = Fixture::new();
         let ((link, hook), mut given) = (
             pipe().unwrap(),
-            connection.ask(SHOW, &DescriptorSet::default()).unwrap().1,
+            connection.request(SHOW, &DescriptorSet::default()).unwrap().1,
         );
         given.add(format!("{HOOK} 2 true"), File::from(OwnedFd::from(hook)));
         given.add_text(HOLD, &[]).unwrap();
-        assert_eq!(connection.ask(KEEP, &given).unwrap().0, DONE);
+        assert_eq!(connection.request(KEEP, &given).unwrap().0, DONE);
         drop((connection, given));
         bed.expire_lease();
         assert!(
@@ -165,9 +165,9 @@ fn held_hooks_survive_lease_expiry_but_no_other_release() {
 #[test]
 fn an_endless_lease_makes_any_keeper_hold_its_descriptors() {
     let (bed, mut connection) = Fixture::new();
-    let mut given = connection.ask(SHOW, &DescriptorSet::default()).unwrap().1;
+    let mut given = connection.request(SHOW, &DescriptorSet::default()).unwrap().1;
     given.add_endless_lease().unwrap();
-    assert_eq!(connection.ask(KEEP, &given).unwrap().0, DONE);
+    assert_eq!(connection.request(KEEP, &given).unwrap().0, DONE);
     drop((connection, given));
     bed.expire_lease();
     assert!(!bed.releases_within(QUIET_PERIOD_MS));
@@ -214,7 +214,7 @@ fn foreign_partial_and_invalid_requests_change_nothing() {
     assert!(
         KeeperConnection::connect(&bed.name)
             .unwrap()
-            .ask("what", &others)
+            .request("what", &others)
             .is_err()
     );
     let dying = unix_socket::open().unwrap();
@@ -223,7 +223,7 @@ fn foreign_partial_and_invalid_requests_change_nothing() {
     drop(dying);
     let (_, shown) = bed.request(SHOW, &DescriptorSet::default());
     assert_eq!(shown.0.len(), bed.kept.0.len() + 1);
-    assert!(shown.is_of(bed.kept.one(LOCK).unwrap()));
+    assert!(shown.belongs_to(bed.kept.one(LOCK).unwrap()));
 }
 
 #[test]
@@ -238,6 +238,6 @@ fn timeout_covers_the_whole_reply() {
             std::thread::sleep(Duration::from_millis(20));
         }
     });
-    let error = connection.ask(SHOW, &DescriptorSet::default()).unwrap_err();
+    let error = connection.request(SHOW, &DescriptorSet::default()).unwrap_err();
     assert_eq!(error.kind(), std::io::ErrorKind::TimedOut);
 }

@@ -29,7 +29,7 @@ struct LastHeartbeats {
 
 impl HeartbeatTransports {
     /// Records a heartbeat that arrived over UDP.
-    pub fn by_datagram(&self, now: Duration, from: NodeId) {
+    pub fn record_udp(&self, now: Duration, from: NodeId) {
         let mut members = self.lock();
         let Some(ways) = members.get_mut(&from) else {
             return;
@@ -41,7 +41,7 @@ impl HeartbeatTransports {
     }
 
     /// Records a heartbeat that arrived over TCP.
-    pub fn by_stream(&self, now: Duration, from: NodeId) {
+    pub fn record_tcp(&self, now: Duration, from: NodeId) {
         let mut members = self.lock();
         let ways = members.entry(from).or_insert(LastHeartbeats {
             datagram: now,
@@ -88,17 +88,17 @@ mod tests {
     fn warns_when_heartbeats_arrive_only_over_tcp() {
         let (ways, node) = (HeartbeatTransports::default(), NodeId::new(2));
         let at = Duration::from_secs;
-        ways.by_datagram(at(1), node);
+        ways.record_udp(at(1), node);
         for second in 2..=5 {
-            ways.by_stream(at(second), node);
+            ways.record_tcp(at(second), node);
             assert!(ways.warnings().is_empty(), "{second}");
         }
-        ways.by_stream(at(6), node);
+        ways.record_tcp(at(6), node);
         assert!(ways.warnings()[0].text.contains("node 2"));
-        ways.by_datagram(at(7), node);
+        ways.record_udp(at(7), node);
         assert!(ways.warnings().is_empty());
         // An outage of both transports causes no warning.
-        ways.by_stream(at(60), node);
+        ways.record_tcp(at(60), node);
         assert!(ways.warnings().is_empty());
     }
 }

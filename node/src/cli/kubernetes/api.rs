@@ -36,7 +36,7 @@ pub struct KubernetesClient {
 
 impl KubernetesClient {
     /// Creates the client from the pod's environment variables and service account files.
-    pub fn of_pod() -> Result<Self, String> {
+    pub fn from_pod_environment() -> Result<Self, String> {
         let variable = |name: &str| {
             std::env::var(name).map_err(|_| {
                 format!(
@@ -77,7 +77,7 @@ impl KubernetesClient {
     }
 
     /// Returns the API path of a resource in this pod's namespace, such as `secrets/NAME`.
-    pub fn own(&self, what: &str) -> String {
+    pub fn namespaced_path(&self, what: &str) -> String {
         format!("/api/v1/namespaces/{}/{what}", self.namespace)
     }
 

@@ -111,8 +111,8 @@ struct MemberResources {
 impl MemberResources {
     fn new(api: &KubernetesClient, name: &str, number: usize) -> Self {
         Self {
-            pod: api.own(&format!("pods/{name}-{number}")),
-            claim: api.own(&format!("persistentvolumeclaims/data-{name}-{number}")),
+            pod: api.namespaced_path(&format!("pods/{name}-{number}")),
+            claim: api.namespaced_path(&format!("persistentvolumeclaims/data-{name}-{number}")),
         }
     }
 

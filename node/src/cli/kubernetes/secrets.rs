@@ -96,7 +96,7 @@ type SecretData = BTreeMap<String, Zeroizing<String>>;
 
 /// Reads a Secret. Returns `None` if it does not exist.
 async fn read(api: &KubernetesClient, name: &str) -> Result<Option<SecretData>, String> {
-    let secret = api.read(&api.own(&format!("secrets/{name}"))).await?;
+    let secret = api.read(&api.namespaced_path(&format!("secrets/{name}"))).await?;
     let parts = secret.map(|secret| {
         decode(&secret).ok_or_else(|| format!("the Secret {name} contains data that is not UTF-8 text"))
     });
@@ -114,7 +114,7 @@ async fn create(api: &KubernetesClient, name: &str, parts: SecretData) -> Result
         "metadata": { "name": name, "labels": { "app.kubernetes.io/part-of": "holdfast" } },
         "stringData": parts,
     });
-    api.create(&api.own("secrets"), &secret).await
+    api.create(&api.namespaced_path("secrets"), &secret).await
 }
 
 fn decode(secret: &Value) -> Option<SecretData> {

@@ -178,7 +178,7 @@ async fn follow_link(
     let config = web.config();
     let Some((account, choice)) = web.keyring.verify::<GraphChoice>(&config, &link) else {
         web.metrics().count(Counter::WebLoginsFailed);
-        web.limit_stranger(connection.client)?;
+        web.limit_unauthenticated(connection.client)?;
         return Err(Failure::new(
             ErrorCode::NotAllowed,
             "this link has expired or is invalid; get a new one",

@@ -95,7 +95,7 @@ impl FromRequestParts<Arc<WebState>> for StreamPermit {
                 .clone(),
             headers: parts.headers.clone(),
             connection: access_control::connection(parts),
-            _place: web.place_for_stream()?,
+            _place: web.acquire_stream_permit()?,
         })
     }
 }

@@ -35,30 +35,30 @@ impl Default for Window {
 
 impl Window {
     /// Returns whether another request may be sent.
-    pub fn has_room(&self) -> bool {
+    pub fn has_capacity(&self) -> bool {
         self.used < self.size
     }
 
     /// Records that a request was sent.
-    pub fn take(&mut self) {
+    pub fn acquire(&mut self) {
         self.used += 1;
     }
 
     /// Records that a request has completed or failed over.
-    pub fn give_back(&mut self) {
+    pub fn release(&mut self) {
         self.used = self.used.saturating_sub(1);
     }
 
     /// Grows the window if it is full and the reply was fast. `wait` is the reply's latency, and `timeout` is
     /// the retransmission timeout.
-    pub fn on_answer(&mut self, wait: Duration, timeout: Duration) {
-        if !self.has_room() && wait < timeout / FAST_REPLY_DIVISOR {
+    pub fn on_reply(&mut self, wait: Duration, timeout: Duration) {
+        if !self.has_capacity() && wait < timeout / FAST_REPLY_DIVISOR {
             self.size = (self.size + 1).min(MAX_WINDOW);
         }
     }
 
     /// Resets the window after a timeout.
-    pub fn on_silence(&mut self) {
+    pub fn on_timeout(&mut self) {
         self.size = INITIAL_WINDOW;
     }
 }
@@ -75,20 +75,20 @@ mod tests {
             Duration::from_secs(2),
         );
         let mut window = Window::default();
-        window.on_answer(quick, timeout);
+        window.on_reply(quick, timeout);
         assert_eq!(window.size, INITIAL_WINDOW, "it is not full");
-        (0..INITIAL_WINDOW).for_each(|_| window.take());
-        assert!(!window.has_room());
-        window.on_answer(slow, timeout);
-        assert!(!window.has_room(), "it has enough to do");
-        window.on_answer(quick, timeout);
-        assert!(window.has_room());
+        (0..INITIAL_WINDOW).for_each(|_| window.acquire());
+        assert!(!window.has_capacity());
+        window.on_reply(slow, timeout);
+        assert!(!window.has_capacity(), "it has enough to do");
+        window.on_reply(quick, timeout);
+        assert!(window.has_capacity());
         for _ in 0..2 * MAX_WINDOW {
-            window.take();
-            window.on_answer(quick, timeout);
+            window.acquire();
+            window.on_reply(quick, timeout);
         }
         assert_eq!(window.size, MAX_WINDOW);
-        window.on_silence();
+        window.on_timeout();
         assert_eq!(window.size, INITIAL_WINDOW);
     }
 }

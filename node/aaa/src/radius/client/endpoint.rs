@@ -117,18 +117,18 @@ impl Endpoint {
 
     /// Returns whether another request may be sent to the server.
     pub(super) fn has_capacity(&self) -> bool {
-        self.window.has_room() && self.slots.has_free()
+        self.window.has_capacity() && self.slots.has_free()
     }
 
     /// Allocates an identifier for a new packet. Returns `None` if all are in use.
     pub(super) fn take_slot(&mut self) -> Option<Slot> {
-        self.slots.take()
+        self.slots.allocate()
     }
 
     /// Stops waiting for a packet's reply, and frees its identifier.
     pub(super) fn release(&mut self, slot: Slot) {
         if self.open.remove(&slot).is_some() {
-            self.slots.give_back(slot);
+            self.slots.release(slot);
         }
     }
 
@@ -152,7 +152,7 @@ impl Endpoint {
 
     /// Frees an identifier for which no packet was sent.
     pub(super) fn free_unused_slot(&mut self, slot: Slot) {
-        self.slots.give_back(slot);
+        self.slots.release(slot);
     }
 
     /// Updates the server's health. Returns the previous state if the variant has changed.
@@ -170,7 +170,7 @@ impl Endpoint {
     /// reply in the meantime.
     pub(super) fn on_timeout(&mut self, slot: Slot) -> Event {
         self.counts.timeouts += 1;
-        self.window.on_silence();
+        self.window.on_timeout();
         let sent_at = self.open.get(&slot).map(|open| open.sent_at);
         if !sent_at.is_some_and(|at| self.has_replied_since(at)) {
             self.silent += 1;
@@ -231,7 +231,7 @@ impl Endpoint {
         if !probe {
             self.counts.last_wait = now.saturating_sub(open.sent_at);
             self.window
-                .on_answer(self.counts.last_wait, self.settings.timeout);
+                .on_reply(self.counts.last_wait, self.settings.timeout);
             match packet.code() {
                 Code::ACCESS_ACCEPT | Code::ACCOUNTING_RESPONSE => self.counts.accepted += 1,
                 _ => self.counts.rejected += 1,

@@ -288,7 +288,7 @@ impl Client {
             is_lost: false,
             takes_room: true,
         });
-        endpoint.window.take();
+        endpoint.window.acquire();
         self.outputs.push_back(Output::Send {
             endpoint: id,
             socket: slot.socket,

@@ -29,7 +29,7 @@ impl IdentifierPool {
     }
 
     /// Allocates an identifier. Returns `None` if all identifiers of all sockets are in use.
-    pub fn take(&mut self) -> Option<Slot> {
+    pub fn allocate(&mut self) -> Option<Slot> {
         if self.free.is_empty() && self.sockets < SOCKETS_MAX {
             let socket = self.sockets;
             self.sockets += 1;
@@ -39,7 +39,7 @@ impl IdentifierPool {
     }
 
     /// Frees an identifier for another request.
-    pub fn give_back(&mut self, slot: Slot) {
+    pub fn release(&mut self, slot: Slot) {
         self.free.push_back(slot);
     }
 }
@@ -53,26 +53,26 @@ mod tests {
     #[test]
     fn sockets_are_added_on_demand_up_to_the_limit() {
         let mut slots = IdentifierPool::default();
-        let first: Vec<Slot> = (0..256).filter_map(|_| slots.take()).collect();
+        let first: Vec<Slot> = (0..256).filter_map(|_| slots.allocate()).collect();
         assert!(first.iter().all(|slot| slot.socket == 0));
-        let next = slots.take().expect("another socket");
+        let next = slots.allocate().expect("another socket");
         assert_eq!((next.socket, next.id), (1, 0));
-        let all: BTreeSet<Slot> = std::iter::from_fn(|| slots.take())
+        let all: BTreeSet<Slot> = std::iter::from_fn(|| slots.allocate())
             .chain(first)
             .chain([next])
             .collect();
         assert_eq!(all.len(), usize::from(SOCKETS_MAX) * 256);
-        slots.give_back(next);
-        assert_eq!(slots.take(), Some(next));
+        slots.release(next);
+        assert_eq!(slots.allocate(), Some(next));
     }
 
     #[test]
     fn least_recently_used_identifier_is_allocated_first() {
         let mut slots = IdentifierPool::default();
-        let slot = slots.take().expect("a slot");
-        slots.give_back(slot);
-        let others: Vec<Slot> = (0..255).filter_map(|_| slots.take()).collect();
+        let slot = slots.allocate().expect("a slot");
+        slots.release(slot);
+        let others: Vec<Slot> = (0..255).filter_map(|_| slots.allocate()).collect();
         assert!(!others.contains(&slot));
-        assert_eq!(slots.take(), Some(slot));
+        assert_eq!(slots.allocate(), Some(slot));
     }
 }

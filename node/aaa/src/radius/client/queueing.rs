@@ -36,7 +36,7 @@ impl Client {
             attempt.takes_room = false;
             let id = attempt.endpoint;
             if let Some(endpoint) = self.endpoints.get_mut(&id) {
-                endpoint.window.give_back();
+                endpoint.window.release();
             }
             self.schedule_dequeue(id, Timer::Room);
         }

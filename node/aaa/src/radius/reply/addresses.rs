@@ -42,7 +42,7 @@ impl AddressCollector {
     /// Returns the profile for a reply with only this attribute, or `None` if its value is invalid.
     pub fn profile_from_attribute(item: &Item<'_>, kind: Kind) -> Option<Profile> {
         let (mut network, mut profile) = (Self::default(), Profile::default());
-        let outcome = network.take(0, &item.value, kind, &mut profile);
+        let outcome = network.apply(0, &item.value, kind, &mut profile);
         let mut findings = [AttributeResult {
             item: item.clone(),
             outcome,
@@ -52,7 +52,7 @@ impl AddressCollector {
     }
 
     /// Applies one attribute. `place` is its index in the results.
-    pub fn take(&mut self, place: usize, a: &Attribute<'_>, kind: Kind, profile: &mut Profile) -> Outcome {
+    pub fn apply(&mut self, place: usize, a: &Attribute<'_>, kind: Kind, profile: &mut Profile) -> Outcome {
         self.try_apply(place, a, kind, profile)
             .unwrap_or_else(|wrong| match kind {
                 // The named pool may be a walled garden, so falling back to the default pool could lift a

@@ -56,7 +56,7 @@ pub(super) enum Sharing {
 
 impl Target {
     /// The targets of a `[[forward]]`, in order of preference.
-    pub fn of_forward(forward: &ForwardConfig) -> Vec<Self> {
+    pub fn for_forward(forward: &ForwardConfig) -> Vec<Self> {
         let target = |(preference, endpoint): (u32, &Endpoint)| Self {
             name: forward.name.clone(),
             endpoint: endpoint.clone(),
@@ -75,7 +75,7 @@ impl Target {
     }
 
     /// The targets of a `[[site]]`.
-    pub fn of_site(site: &SiteConfig) -> Vec<Self> {
+    pub fn for_site(site: &SiteConfig) -> Vec<Self> {
         let target = |endpoint: &Endpoint| Self {
             name: site.name.clone(),
             endpoint: endpoint.clone(),
@@ -96,7 +96,7 @@ impl Target {
     }
 
     /// The peer of a `[[pseudowire]]` that dials.
-    pub fn of_pseudowire(config: &Config, wire: &PseudowireConfig) -> Option<Self> {
+    pub fn for_pseudowire(config: &Config, wire: &PseudowireConfig) -> Option<Self> {
         let (lac, address) = (
             config.lac_named(wire.lac.as_ref()?)?,
             SocketAddr::new(wire.peer?, wire.peer_port),
@@ -124,24 +124,24 @@ impl Target {
     /// and a `[[site]]`.
     pub(super) fn named(config: &Config, name: &str) -> Vec<Self> {
         let forward = config.forwards.iter().find(|forward| forward.name == name);
-        let of_site = || config.site(name).map(Self::of_site);
+        let of_site = || config.site(name).map(Self::for_site);
         let of_pseudowire = || {
             let lac = name.strip_prefix(PREFIX)?;
             let mut of_lac = config
                 .pseudowires
                 .iter()
                 .filter(|wire| wire.lac.as_deref() == Some(lac));
-            Some(vec![of_lac.find_map(|wire| Self::of_pseudowire(config, wire))?])
+            Some(vec![of_lac.find_map(|wire| Self::for_pseudowire(config, wire))?])
         };
         forward
-            .map(Self::of_forward)
+            .map(Self::for_forward)
             .or_else(of_site)
             .or_else(of_pseudowire)
             .unwrap_or_default()
     }
 
     /// A target that a RADIUS server has specified.
-    pub fn of_radius(next: NextLns) -> Self {
+    pub fn from_radius(next: NextLns) -> Self {
         Self {
             name: match next.assignment.as_str() {
                 "" => RADIUS_TUNNEL_NAME.to_owned(),
@@ -163,7 +163,7 @@ impl Target {
     }
 
     /// Returns a copy of this target with the given resolved address.
-    pub fn at(&self, address: Option<SocketAddr>) -> Self {
+    pub fn with_address(&self, address: Option<SocketAddr>) -> Self {
         Self {
             address,
             ..self.clone()
@@ -173,7 +173,7 @@ impl Target {
     /// Adds this LNS at `address` to `listed`, unless another endpoint has already resolved to the same
     /// tunnel.
     pub fn list_at(&self, address: SocketAddr, listed: &mut Vec<Self>) {
-        let new = self.at(Some(address));
+        let new = self.with_address(Some(address));
         if !listed.iter().any(|known| known.is_same_tunnel(&new)) {
             listed.push(new);
         }

@@ -143,7 +143,7 @@ impl NextLnsSearch {
         }
         if let Some(host) = target.endpoint.host() {
             dialler::endpoints(shared).names.expire(host);
-            repeat_once(&mut self.names_repeated, core, target.at(None));
+            repeat_once(&mut self.names_repeated, core, target.with_address(None));
         }
         // An LNS that has restarted has forgotten its tunnels, and accepts a new one.
         if asked.is_some_and(|(tunnel, was_established)| was_established && is_lost(shared, now, tunnel)) {

@@ -186,7 +186,7 @@ impl SessionEngine {
 
     /// Switches the session to one of the LNSs that a RADIUS server has named.
     pub(super) fn switch_by_radius(&mut self, request: &AuthRequest, profile: Profile) {
-        let targets = profile.next.into_iter().map(Target::of_radius).collect();
+        let targets = profile.next.into_iter().map(Target::from_radius).collect();
         let terms = SwitchedSettings {
             identity: profile.identity,
             interim_interval_s: profile.interim_interval_s,
@@ -206,7 +206,7 @@ impl SessionEngine {
         let lac = profile.as_deref().unwrap_or_default();
         let forward = config.forward(lac, user)?;
         Some((
-            Target::of_forward(forward),
+            Target::for_forward(forward),
             default_switched_settings(&config, lac, user.unwrap_or_default()),
         ))
     }

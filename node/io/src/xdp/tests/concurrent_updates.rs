@@ -85,7 +85,7 @@ fn rewriting_map_keys_never_misdirects_a_packet() {
     under_load(|bed, sessions| {
         for (pair, session) in (0..).zip(&sessions[..2]) {
             let name = MapUpdate::Address(session.address.expect("he has one"), Some(pair * 2 + 1));
-            bed.kernel.carry_out(&name).expect("a map");
+            bed.kernel.apply(&name).expect("a map");
         }
     });
 }

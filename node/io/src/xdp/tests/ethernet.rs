@@ -111,7 +111,7 @@ fn frames_leave_as_on_the_slow_path() {
                     .to_trunk(Duration::ZERO, &sent, &mut expected)
                     .expect("valid");
                 let message = format.message(transport, OWN_ID, None, &sent);
-                let (verdict, out) = bed.kernel.try_out("access", &from_peer(&entry, &message));
+                let (verdict, out) = bed.kernel.test_run("access", &from_peer(&entry, &message));
                 assert_eq!(
                     (verdict, &out[..]),
                     (REDIRECT, &expected[..length]),
@@ -119,7 +119,7 @@ fn frames_leave_as_on_the_slow_path() {
                 );
 
                 let on_trunk = frame(&[OURS, THEIRS].concat(), payload);
-                let (verdict, out) = bed.kernel.try_out("trunk", &on_trunk);
+                let (verdict, out) = bed.kernel.test_run("trunk", &on_trunk);
                 assert_eq!(verdict, REDIRECT, "{vlan} {entry:?}");
                 let carried = if vlan == 0 || carries_tag {
                     &on_trunk
@@ -155,7 +155,7 @@ fn v_48_static_pseudowires_are_found_by_their_peer() {
         });
         let verdict = |bed: &mut XdpFixture, id, format: Format| {
             let message = format.message(transport, id, None, &frame(&[], 46));
-            bed.kernel.try_out("access", &from_peer(&entry, &message)).0
+            bed.kernel.test_run("access", &from_peer(&entry, &message)).0
         };
         assert_eq!(verdict(&mut bed, STATIC_ID, format), REDIRECT);
         assert_eq!(
@@ -188,7 +188,7 @@ fn other_frames_take_the_slow_path_unchanged() {
         frame
     };
     let mut expect_slow =
-        |interface, frame: Vec<u8>| assert_eq!(bed.kernel.try_out(interface, &frame), (PASS, frame));
+        |interface, frame: Vec<u8>| assert_eq!(bed.kernel.test_run(interface, &frame), (PASS, frame));
     // Multicast destination, multicast source, zero source, an 802.1ad tag, no tag, and an oversized frame.
     for frame in [
         with(0, &[1]),
@@ -221,7 +221,7 @@ fn partial_checksum_from_the_trunk_is_completed() {
         let mut unfinished = whole.clone();
         let pseudo = checksum::pseudo_header(&whole[addresses], 17, whole.len() - header);
         unfinished[header + 6..][..2].copy_from_slice(&(checksum::add(0, pseudo) as u16).to_be_bytes());
-        let (_, out) = bed.kernel.try_out(
+        let (_, out) = bed.kernel.test_run(
             "trunk",
             &[&HOSTS[..], &[0x81, 0, 0, 9], &kind, &unfinished].concat(),
         );

@@ -81,7 +81,7 @@ fn filters_give_the_same_verdicts_as_on_the_slow_path() {
             let before = bed.count("filter");
             let (verdict, _) = bed
                 .kernel
-                .try_out("access", &from_lac(&tunnel(4), 0, &message(&packet)));
+                .test_run("access", &from_lac(&tunnel(4), 0, &message(&packet)));
             let is_denied = bed.count("filter") > before;
             if verdict != REDIRECT && !is_denied {
                 continue;
@@ -115,7 +115,7 @@ fn fast_and_slow_path_share_one_rate_limit() {
     let shared = owner.shared.clone();
     let mut bed = XdpFixture::new(&[tunnel(4)], &[owner]);
     let mut verdicts = |interface, frame: &[u8]| -> Vec<u32> {
-        (0..20).map(|_| bed.kernel.try_out(interface, frame).0).collect()
+        (0..20).map(|_| bed.kernel.test_run(interface, frame).0).collect()
     };
 
     let up = verdicts("access", &from_lac(&tunnel(4), 0, &message(&packet)));
@@ -170,7 +170,7 @@ fn both_paths_charge_the_same_for_the_overhead_of_a_line() {
         owner.limits.up = Some(limit);
         let ids = (owner.tunnel, owner.session);
         bed.apply(TableUpdate::Session(owner));
-        let fast = (0..100).take_while(|_| bed.kernel.try_out("access", &frame).0 == REDIRECT);
+        let fast = (0..100).take_while(|_| bed.kernel.test_run("access", &frame).0 == REDIRECT);
         // The fast path uses half of the burst.
         let (half, bucket) = (
             Limit::on_line(fixed, 2_000, Some(line)).expect("a limit"),
@@ -203,7 +203,7 @@ fn aggregate_counts_bytes_and_limits_a_session_to_its_share() {
     aggregates.set(1, Direction::Up, 400, 0);
     aggregates.set(1, Direction::Down, 1, 0);
     aggregates.set(255, Direction::Up, 50, 20);
-    let passed = (0..100).take_while(|_| bed.kernel.try_out("access", &frame).0 == REDIRECT);
+    let passed = (0..100).take_while(|_| bed.kernel.test_run("access", &frame).0 == REDIRECT);
     assert_eq!(passed.count(), 7, "half of the burst, at 8 s per packet");
     let carried =
         [1, 255, 2].map(|number| Direction::BOTH.map(|direction| aggregates.carried(number, direction)));
@@ -245,7 +245,7 @@ fn protected_address_takes_the_slow_path_but_adjacent_ones_do_not() {
             ))));
             let (verdict, _) = bed
                 .kernel
-                .try_out("access", &from_lac(&tunnel(4), 0, &message(&packet)));
+                .test_run("access", &from_lac(&tunnel(4), 0, &message(&packet)));
             assert_eq!(verdict, expected, "{case}");
         }
     }

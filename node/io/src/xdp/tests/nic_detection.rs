@@ -221,7 +221,7 @@ fn attach_core() -> (u32, Ports) {
     let core = if_nametoindex("core").expect("it is there");
     ports.attach(core).expect("veth supports XDP");
     ports
-        .hear(core, vec![core], Some(OWN))
+        .set_ingress(core, vec![core], Some(OWN))
         .expect("the maps have room");
     (core, ports)
 }

@@ -34,7 +34,7 @@ fn send(
             ("access", from_lac(&tunnel(4), 0, &message(&packet)))
         }
     };
-    let verdicts = (0..count).map(|sent| (sent, bed.kernel.try_out(interface, &frame).0));
+    let verdicts = (0..count).map(|sent| (sent, bed.kernel.test_run(interface, &frame).0));
     { verdicts }
         .find(|(_, verdict)| *verdict != REDIRECT)
         .unwrap_or((count, REDIRECT))

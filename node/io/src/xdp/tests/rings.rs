@@ -17,7 +17,7 @@ fn at_limit(mtu: u16) -> (XdpFixture, Ring) {
     (owner.limits, owner.ipv6, owner.mtu) = (Limits::new((0, 0), (40, 100)), true, mtu);
     owner.routes = vec!["2020:2020::/32".parse().expect("a prefix")];
     let mut bed = XdpFixture::new(&[tunnel(4)], &[owner]);
-    let first = bed.kernel.try_out("core", &ethernet(&reply(false, 1, 1_400)));
+    let first = bed.kernel.test_run("core", &ethernet(&reply(false, 1, 1_400)));
     assert_eq!(first.0, REDIRECT);
     let rings = bed.kernel.rings.take().expect("the maps").open(1);
     (bed, rings.expect("the kernel has ring buffers").remove(0))
@@ -34,7 +34,7 @@ fn packet_above_the_rate_reaches_the_ring_with_decremented_ttl() {
     let (mut bed, mut ring) = at_limit(1_492);
     let frame = ethernet(&reply(false, 1, 1_400));
     assert_eq!(
-        bed.kernel.try_out("core", &frame),
+        bed.kernel.test_run("core", &frame),
         (PASS, frame.clone()),
         "the ring has no reader yet"
     );
@@ -44,7 +44,7 @@ fn packet_above_the_rate_reaches_the_ring_with_decremented_ttl() {
         let mut packet = reply(is_v6, 1, bytes);
         let mut padded = ethernet(&packet);
         padded.resize(padded.len().max(MIN_FRAME_LEN), 0);
-        assert_eq!(bed.kernel.try_out("core", &padded).0, DROP);
+        assert_eq!(bed.kernel.test_run("core", &padded).0, DROP);
         packet[if is_v6 { 7 } else { 8 }] -= 1;
         if !is_v6 {
             set_checksum(&mut packet[..20]);
@@ -52,9 +52,9 @@ fn packet_above_the_rate_reaches_the_ring_with_decremented_ttl() {
         assert_eq!(read(&mut ring, Duration::ZERO), [packet]);
     }
 
-    let taken = (0..2 * RING_PACKETS).take_while(|_| bed.kernel.try_out("core", &frame).0 == DROP);
+    let taken = (0..2 * RING_PACKETS).take_while(|_| bed.kernel.test_run("core", &frame).0 == DROP);
     assert_eq!(taken.count(), RING_PACKETS);
-    assert_eq!(bed.kernel.try_out("core", &frame), (PASS, frame.clone()));
+    assert_eq!(bed.kernel.test_run("core", &frame), (PASS, frame.clone()));
     assert_eq!((bed.count("ring_full"), bed.count("rate_down")), (2, 0));
     assert_eq!(read(&mut ring, Duration::ZERO).len(), RING_PACKETS);
 }
@@ -64,7 +64,7 @@ fn all_packets_of_a_session_with_jumbo_frames_go_through_the_tun() {
     let (mut bed, mut ring) = at_limit(2_000);
     read(&mut ring, Duration::ZERO);
     assert_eq!(
-        bed.kernel.try_out("core", &ethernet(&reply(false, 1, 100))).0,
+        bed.kernel.test_run("core", &ethernet(&reply(false, 1, 100))).0,
         PASS
     );
 }
@@ -76,7 +76,7 @@ fn a_thread_polls_only_while_packets_keep_arriving() {
     let at = |ms| start + Duration::from_millis(ms);
     read(&mut ring, start);
     let polls_after = [10, 20, 21, 60].map(|ms| {
-        bed.kernel.try_out("core", &frame);
+        bed.kernel.test_run("core", &frame);
         assert_eq!(read(&mut ring, at(ms)).len(), 1);
         ring.wait(at(ms + 5)) < Duration::MAX
     });

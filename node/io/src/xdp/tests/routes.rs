@@ -23,7 +23,7 @@ fn cached_route_respects_the_mtu_and_expires() {
     shell("ip route replace 192.0.2.1/32 dev access mtu lock 600");
     let mut verdict = |octets| {
         let frame = ethernet(&swap_addresses(&udp(false, 4000, 7, octets)));
-        bed.kernel.try_out("core", &frame).0
+        bed.kernel.test_run("core", &frame).0
     };
     for _ in 0..20 {
         assert_eq!(
@@ -59,7 +59,7 @@ fn route_to_a_lac_is_looked_up_as_for_a_local_socket() {
             shell(&format!(
                 "{ip} route add default via {router} dev core table 100; {ip} rule add iif {interface} lookup 100"
             ));
-            let (verdict, out) = bed.kernel.try_out("core", &frame);
+            let (verdict, out) = bed.kernel.test_run("core", &frame);
             assert_eq!(
                 (verdict, &out[..6]),
                 (REDIRECT, &next_hop[..]),
@@ -85,7 +85,7 @@ fn packets_from_a_non_forwarding_interface_go_to_the_kernel() {
     for (v6, block) in blocks {
         let mut bed = fixture_with_family(v6);
         shell(block);
-        let verdicts = ["access", "core"].map(|interface| bed.kernel.try_out(interface, &frame).0);
+        let verdicts = ["access", "core"].map(|interface| bed.kernel.test_run(interface, &frame).0);
         assert_eq!(verdicts, [PASS, REDIRECT], "{block}");
     }
 }
@@ -106,7 +106,7 @@ fn host_address_inside_a_subscriber_prefix_goes_to_the_kernel() {
         let protected = Protected::new(ours.iter().copied(), [], Vec::new());
         bed.apply(TableUpdate::Protected(Arc::new(protected)));
         for packet in &packets {
-            assert_eq!(bed.kernel.try_out("core", &ethernet(packet)).0, verdict);
+            assert_eq!(bed.kernel.test_run("core", &ethernet(packet)).0, verdict);
         }
     }
 }
@@ -204,7 +204,7 @@ fn a_short_packet_leaves_in_a_padded_frame() {
     // An IPsec NAT keepalive has 29 bytes.
     let packet = udp(false, 4500, 4500, 1);
     let frame = from_lac(&tunnel(4), 0, &limits::message(&packet));
-    let (verdict, out) = bed.kernel.try_out("access", &frame);
+    let (verdict, out) = bed.kernel.test_run("access", &frame);
     assert_eq!((packet.len(), verdict, out.len()), (29, REDIRECT, MIN_FRAME_LEN));
     assert_eq!(out[ETHERNET + 20..], [&packet[20..], &[0; 17]].concat());
 }

@@ -139,7 +139,7 @@ impl XdpFixture {
     ) -> Result<bool, TestCaseError> {
         let mut octets = datagram.payload(packet);
         let frame = datagram.tagged(from_lac(entry, datagram.tos, &octets));
-        let (verdict, out) = self.kernel.try_out("access", &frame);
+        let (verdict, out) = self.kernel.test_run("access", &frame);
         if verdict == PASS {
             prop_assert_eq!(out, frame);
             return Ok(false);
@@ -175,7 +175,7 @@ impl XdpFixture {
         frame.resize(frame.len().max(MIN_FRAME_LEN), 0);
         let mut inner = frame[ETHERNET..].to_vec();
         let frame = datagram.tagged(frame);
-        let (verdict, out) = self.kernel.try_out("core", &frame);
+        let (verdict, out) = self.kernel.test_run("core", &frame);
         if verdict == PASS {
             prop_assert_eq!(out, frame);
             return Ok(false);
@@ -281,7 +281,7 @@ fn compare(entry: &TunnelEntry, mut owner: SessionEntry) {
     assert!(
         up[1] > up[0] / 2 && down[1] > down[0],
         "{taken:?} {:?}",
-        bed.kernel.counted()
+        bed.kernel.outcome_counts()
     );
 }
 
@@ -325,7 +325,7 @@ fn offloaded_partial_checksum_is_completed() {
     let mut inside = |packet: &[u8]| {
         let mut frame = ethernet(packet);
         frame.resize(frame.len().max(MIN_FRAME_LEN), 0xaa);
-        let (verdict, out) = bed.kernel.try_out("core", &frame);
+        let (verdict, out) = bed.kernel.test_run("core", &frame);
         assert_eq!(verdict, REDIRECT);
         out[out.len() - packet.len()..].to_vec()
     };
@@ -358,10 +358,10 @@ fn offloaded_partial_checksum_is_completed() {
 fn any_bit_error_in_the_outer_ip_header_takes_the_slow_path() {
     let mut bed = XdpFixture::new(&[tunnel(4)], &[session(4, 11, [10, 0, 0, 1])]);
     let whole = from_lac(&tunnel(4), 0, &message(&udp(false, 4000, 7, 72)));
-    assert_eq!(bed.kernel.try_out("access", &whole).0, REDIRECT);
+    assert_eq!(bed.kernel.test_run("access", &whole).0, REDIRECT);
     for bit in 0..20 * 8 {
         let mut frame = whole.clone();
         frame[14 + bit / 8] ^= 1 << (bit % 8);
-        assert_eq!(bed.kernel.try_out("access", &frame).0, PASS, "bit {bit}");
+        assert_eq!(bed.kernel.test_run("access", &frame).0, PASS, "bit {bit}");
     }
 }

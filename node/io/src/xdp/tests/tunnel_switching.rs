@@ -34,8 +34,8 @@ fn switched_frames_are_relayed_unchanged() {
             payload.extend(ids[own].0.get().to_be_bytes());
             payload.extend(ids[own].1.get().to_be_bytes());
             payload.extend(frame);
-            let (verdict, out) = bed.kernel.try_out(interface, &from_lac(from, 0x49, &payload));
-            assert_eq!(verdict, REDIRECT, "{:?}", bed.kernel.counted());
+            let (verdict, out) = bed.kernel.test_run(interface, &from_lac(from, 0x49, &payload));
+            assert_eq!(verdict, REDIRECT, "{:?}", bed.kernel.outcome_counts());
             let mut expected = [&[0; V2_DATA_HEADERS_LEN][..], &frame].concat();
             let session = 0x7000 | ids[other].1.get();
             let start = header::write_data(
@@ -63,6 +63,6 @@ fn switched_frames_are_relayed_unchanged() {
     // Without the other leg, the frame goes to the slow path.
     bed.apply(TableUpdate::RemoveSession(ids[1].0, ids[1].1));
     let payload = [&[0, 2, 0, 4, 0, 11][..], &frame].concat();
-    let (verdict, _) = bed.kernel.try_out("access", &from_lac(&lac, 0, &payload));
+    let (verdict, _) = bed.kernel.test_run("access", &from_lac(&lac, 0, &payload));
     assert_eq!(verdict, PASS);
 }

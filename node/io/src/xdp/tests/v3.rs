@@ -56,7 +56,7 @@ fn routed(mut packet: Vec<u8>) -> Vec<u8> {
 fn check_up(bed: &mut XdpFixture, entry: &TunnelEntry, receive: Format) {
     let (transport, packet) = (header::transport(&entry.peer), udp(false, 4000, 7, 50));
     let right = receive.message(transport, OWN_ID, None, &in_ppp(&packet));
-    let (verdict, out) = bed.kernel.try_out("access", &from_peer(entry, &right));
+    let (verdict, out) = bed.kernel.test_run("access", &from_peer(entry, &right));
     assert_eq!(
         (verdict, &out[ETHERNET..]),
         (REDIRECT, &routed(packet.clone())[..]),
@@ -67,7 +67,7 @@ fn check_up(bed: &mut XdpFixture, entry: &TunnelEntry, receive: Format) {
         let mut wrong = right.clone();
         wrong[at] ^= 0x40;
         assert_eq!(
-            bed.kernel.try_out("access", &from_peer(entry, &wrong)).0,
+            bed.kernel.test_run("access", &from_peer(entry, &wrong)).0,
             PASS,
             "byte {at}"
         );
@@ -89,7 +89,7 @@ fn check_up(bed: &mut XdpFixture, entry: &TunnelEntry, receive: Format) {
     );
     let as_v2 = from_lac(&tunnel_over(entry.peer.is_ipv6()), 0, &limits::message(&packet));
     assert_eq!(
-        [astray, as_v2].map(|frame| bed.kernel.try_out("access", &frame).0),
+        [astray, as_v2].map(|frame| bed.kernel.test_run("access", &frame).0),
         [PASS; 2]
     );
 }
@@ -99,7 +99,7 @@ fn check_down(bed: &mut XdpFixture, entry: &TunnelEntry, send: Format) {
         header::transport(&entry.peer),
         swap_addresses(&udp(false, 4000, 7, 51)),
     );
-    let (verdict, out) = bed.kernel.try_out("core", &ethernet(&packet));
+    let (verdict, out) = bed.kernel.test_run("core", &ethernet(&packet));
     assert_eq!(verdict, REDIRECT, "{send:?} {entry:?}");
     assert_eq!(
         message_to(entry, &out),
@@ -175,7 +175,7 @@ fn a_pseudowire_of_a_subscriber_is_forwarded_like_other_traffic() {
     let mut packet = swap_addresses(&udp(false, 4000, 7, 50));
     packet[9] = IP_PROTOCOL;
     ip::set_checksum(&mut packet[..20]);
-    assert_eq!(bed.kernel.try_out("core", &ethernet(&packet)).0, REDIRECT);
+    assert_eq!(bed.kernel.test_run("core", &ethernet(&packet)).0, REDIRECT);
 }
 
 #[test]
@@ -196,7 +196,7 @@ fn v_40_a_circuit_that_is_down_leaves_the_fast_path() {
         bed.apply(TableUpdate::Session(owner.clone()));
         assert_eq!(
             bed.kernel
-                .try_out("core", &ethernet(&swap_addresses(&udp(false, 4000, 7, 50))))
+                .test_run("core", &ethernet(&swap_addresses(&udp(false, 4000, 7, 50))))
                 .0,
             verdict
         );

@@ -149,8 +149,8 @@ fn replication_survives_lost_chunks_and_omits_forgotten_users() {
         };
         assert_eq!(to, other.me);
         if second != 1 {
-            let receipt = receiver.take(&other, own.me, &chunk, now, |_| true);
-            sender.take(&own, to, &receipt, now).unwrap();
+            let receipt = receiver.store_chunk(&other, own.me, &chunk, now, |_| true);
+            sender.handle_receipt(&own, to, &receipt, now).unwrap();
         }
     }
     assert_eq!(sender.take_failures(), 1);

@@ -52,7 +52,7 @@ impl RouteQuerier {
 
     /// Queries the kernel and BIRD once. An error from BIRD does not fail the query, and is returned
     /// separately.
-    pub fn look(&mut self, lacs: &Sample) -> (io::Result<RouteSnapshot>, Option<io::Error>) {
+    pub fn query(&mut self, lacs: &Sample) -> (io::Result<RouteSnapshot>, Option<io::Error>) {
         let routes = self.routes(lacs);
         if routes.is_err() {
             self.netlink = None;
@@ -166,7 +166,7 @@ mod tests {
         let mut sample = Sample::default();
         sample.renew([(home, home)], false);
         for _ in 0..2 {
-            let (look, silent) = kernel.look(&sample);
+            let (look, silent) = kernel.query(&sample);
             let look = look.expect("anybody may ask");
             assert!(look.lacs[&home].is_some_and(|route| route.prefix > 0));
             assert!(silent.is_none() && look.core.is_empty());
@@ -183,7 +183,7 @@ mod tests {
             nobody.display()
         );
         let mut kernel = RouteQuerier::new(&config(&anycast), None, Arc::default());
-        let (look, silent) = kernel.look(&Sample::default());
+        let (look, silent) = kernel.query(&Sample::default());
         assert!(look.is_ok_and(|look| look.routers.is_none()));
         assert!(silent.is_some());
     }

@@ -190,7 +190,7 @@ impl PeerEvents for PeerDispatcher {
             Frame::Order(order) => self.on_member_message(from, &order),
             Frame::Passed(passed) => self.on_anchored_packet(passed),
             Frame::Probe(octets) => {
-                self.heard.probe_ways.by_stream(clock::since_boot(), from);
+                self.heard.probe_ways.record_tcp(clock::since_boot(), from);
                 self.on_heartbeat(from, octets);
             }
             Frame::Counters(report) => self.on_totals(from, &report),
@@ -198,7 +198,7 @@ impl PeerEvents for PeerDispatcher {
     }
 
     fn on_datagram(&self, from: NodeId, octets: Vec<u8>) {
-        self.heard.probe_ways.by_datagram(clock::since_boot(), from);
+        self.heard.probe_ways.record_udp(clock::since_boot(), from);
         self.on_heartbeat(from, octets);
     }
 
