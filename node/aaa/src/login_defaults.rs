@@ -89,9 +89,7 @@ impl PrefixChoice<'_> {
         let pool = match &*wish {
             None if by_radius => named,
             Some(PrefixAssignment::Pool(None)) => {
-                let defaults = config.pools.iter().filter(|pool| pool.default && has(pool));
-                // A draining pool is chosen only if there is no other, so that the error can name it.
-                let first = || defaults.min_by_key(|pool| pool.drain);
+                let first = || config.pools.iter().find(|pool| pool.default && has(pool));
                 named.or_else(|| first().map(|pool| pool.name.clone()))
             }
             // A [[user]] has one `pool` key for both families, and that pool may be IPv4 only.

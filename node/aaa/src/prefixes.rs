@@ -73,7 +73,6 @@ struct PrefixPool {
     /// Length of the assigned prefixes.
     length: u8,
     stock: FreePrefixes,
-    is_draining: bool,
     /// Number of allocations that failed because the pool was exhausted.
     exhausted: u64,
 }
@@ -108,9 +107,6 @@ pub enum PrefixError {
     /// The named pool does not exist or has no prefixes of this kind.
     #[error("the pool \"{0}\" does not exist or has no prefixes of this kind")]
     NoPool(String),
-    /// The pool has `drain = true`.
-    #[error("the pool \"{0}\" has drain = true and assigns no new prefixes")]
-    Draining(String),
     /// The fixed prefix overlaps a prefix that is in use.
     #[error(
         "the prefix {prefix}, or a part of it, is in use by \"{user}\"; correct one of the two assignments"
@@ -185,7 +181,6 @@ impl Prefixes {
                     prefixes: prefixes.clone(),
                     length,
                     stock: self.build_free_list(prefixes, length),
-                    is_draining: pool.drain,
                     exhausted: exhausted.get(&(&pool.name, purpose)).copied().unwrap_or(0),
                 });
             }
@@ -216,7 +211,7 @@ impl Prefixes {
     /// session that already has one keeps it. A new prefix stays reserved until the table confirms it or
     /// [`Self::abandon`] is called.
     ///
-    /// Returns `None` if no pool is named and no pool has such prefixes. A draining pool assigns nothing new.
+    /// Returns `None` if no pool is named and no pool has such prefixes.
     pub fn reserve(
         &mut self,
         now: Duration,
@@ -229,18 +224,11 @@ impl Prefixes {
         self.expire_reservations(now);
         let fits =
             |shelf: &PrefixPool| shelf.purpose == purpose && pool.is_none_or(|name| shelf.pool == name);
-        let active = self
-            .shelves
-            .iter()
-            .position(|shelf| fits(shelf) && !shelf.is_draining);
-        let Some(at) = active.or_else(|| self.shelves.iter().position(fits)) else {
+        let Some(at) = self.shelves.iter().position(fits) else {
             return pool.map_or(Ok(None), |name| Err(PrefixError::NoPool(name.to_owned())));
         };
         if let Some(own) = self.current_prefix(session, user, purpose) {
             return Ok(Some(own));
-        }
-        if active.is_none() {
-            return Err(PrefixError::Draining(self.shelves[at].pool.clone()));
         }
         let picked = self
             .previous_prefix(at, purpose, user)

@@ -533,22 +533,3 @@ fn rejected_prefix_gets_the_extended_hold_down() {
     prefixes.refused(T(0), 9, key(1));
     assert_eq!(prefixes.released[&prefix].rest.free_at, T(600));
 }
-
-#[test]
-fn draining_pool_assigns_no_new_prefixes() {
-    let mut pools = [
-        pool("old", &["2001:db8:100::/48"], &[]),
-        pool("new", &["2001:db8:200::/48"], &[]),
-    ];
-    let mut prefixes = Prefixes::new(&pools, &[]);
-    let kept = link(&mut prefixes, 0, 1, "ada");
-    pools[0].drain = true;
-    prefixes.configure(&pools, &[]);
-    let mut from_old = |session: u16, user: &str| {
-        let request = request_for_group(Group::new(1));
-        prefixes.reserve(T(0), key(session), user, PrefixKind::Link, Some("old"), request)
-    };
-    assert_eq!(from_old(1, "ada"), Ok(Some(kept)));
-    assert_eq!(from_old(2, "bob"), Err(PrefixError::Draining("old".to_owned())));
-    assert!(net("2001:db8:200::/48").contains(&link(&mut prefixes, 0, 2, "bob")));
-}

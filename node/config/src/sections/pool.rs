@@ -26,7 +26,7 @@ section! {
         default: bool = value().default(true),
         /// The pool that supplies IPv4 addresses when this pool is full.
         next: Option<String> = value().example("business").optional("none"),
-        /// With `true`, the pool assigns no new addresses. Existing sessions keep theirs.
+        /// With `true`, the pool assigns no new IPv4 addresses. Existing sessions keep theirs.
         drain: bool = value().default(false),
         /// Some old routers and firewalls reject addresses that end in .0 or .255. `true`: never assign such
         /// addresses. `false`: assign them last.
