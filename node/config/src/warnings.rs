@@ -126,7 +126,7 @@ impl Config {
         }
         // Sites and pseudowires need no login, and a [[lac]] only if they name one.
         let has_links = !self.sites.is_empty() || !self.pseudowires.is_empty();
-        if has_links && self.users.is_empty() && self.forwards.is_empty() {
+        if has_links && self.users.is_empty() && self.forwards.is_empty() && !self.uses_radius_authentication() {
             return Vec::new();
         }
         let no_lac = match self.lacs.iter().any(|lac| lac.allowed) {

@@ -33,8 +33,8 @@ const IS_MEMBER: u32 = 1 << 31;
 /// Flag in [`FlowEntry::burst`]: the session is policed, not shaped. See [`crate::rate::Limits::policing`].
 const IS_POLICED: u32 = 1 << 30;
 
-/// One direction of a session, upstream or downstream. Mirrors `struct flow_entry` of `node/bpf/fast.h`. Addresses, ports and
-/// IDs are in network byte order.
+/// One direction of a session, upstream or downstream. Mirrors `struct flow_entry` of `node/bpf/fast.h`.
+/// Addresses, ports and IDs are in network byte order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[repr(C)]
 pub struct FlowEntry {

@@ -28,8 +28,8 @@ const LOG_TARGET: &str = "holdfast::operator::reload";
 /// apply from their next use.
 ///
 /// # Errors
-/// The file's member list conflicts with the running cluster, or the file removes a filter that is in use.
-/// Nothing has changed in that case.
+/// The file's member list conflicts with the running cluster, the file removes a filter that is in use, or the
+/// session table is too busy. Nothing has changed in that case.
 pub fn apply(
     shared: &NodeHandles,
     filters: &ArcSwap<Filters>,
